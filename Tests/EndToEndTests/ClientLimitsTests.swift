@@ -35,7 +35,7 @@ extension EndToEnd {
             #expect(try admin.call(["CONFIG", "SET"] + setting) == .ok)
             #expect(try admin.call("SADD", "set", large) == .integer(1))
             let streams = String(repeating: "s ", count: 4000) + String(repeating: "0 ", count: 4000)
-            // Long enough to move to the script thread.
+            // With this threshold, the script below runs long enough to move to the script thread.
             #expect(try admin.call("CONFIG", "SET", "busy-reply-threshold", "1") == .ok)
             let longScript = "EVAL \"for i = 1, 20000 do redis.call('PING') end\" 0"
             let requests = [
@@ -82,7 +82,7 @@ extension EndToEnd {
             let size = 40 << 20
             let client = try server.connect()
             #expect(try client.call(bytes: [bytes("SET"), bytes("big"), [UInt8](repeating: 120, count: size)]) == .ok)
-            // Only now, because a busy machine takes more than a second to prepare the value.
+            // The timeout is set only now, because a busy machine takes more than a second to prepare the value.
             #expect(try client.call("CONFIG", "SET", "timeout", "1") == .ok)
             #expect(client.sendWithoutReading(raw: bytes("GET big\r\n")) == 9)
             let start = ContinuousClock.now
@@ -198,7 +198,7 @@ extension EndToEnd {
             let admin = try server.connect()
             for _ in 0..<20 {
                 let clients = try (0..<50).map { _ in try server.connect() }
-                // Half a request each, and gone.
+                // Each client sends half a request, and then disconnects.
                 for client in clients { try client.send(raw: bytes("*2\r\n$3\r\nGET\r\n$100000\r\nhalf")) }
             }
             let isAlone = try poll(forSeconds: 40) {

@@ -1,4 +1,4 @@
-/// The way out, with the tools, for a cluster whose clocks were far ahead.
+/// How the tools recover a cluster whose clocks were far ahead.
 import A2TestSupport
 import Foundation
 import Testing
@@ -15,7 +15,7 @@ import Testing
         ["--node-id", "\(own + 1)", "--peer-port", "\(ports[own])", "--peer", "127.0.0.1:\(ports[1 - own])"]
     }
 
-    /// One increment, once the node takes writes, and when it was written.
+    /// Waits until the node accepts writes, increments `key`, and returns the time of that write in Unix milliseconds.
     private func writtenMilliseconds(_ client: RESPClient, _ key: String) throws -> Int64 {
         #expect(try poll(forSeconds: 30) { try client.call("SET", "ready", "yes") == .ok })
         return try #require(try client.increment(key))

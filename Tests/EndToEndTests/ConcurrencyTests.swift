@@ -70,7 +70,7 @@ extension EndToEnd {
             let server = try startSubject(.init(threads: 4))
             let successes = Counter()
             let port = server.port
-            // A plain GET, then a SET of one more: only WATCH keeps two clients from writing the same number.
+            // Each client increments with GET and SET, so only WATCH keeps two clients from writing the same number.
             let failures = concurrently(6) { worker in
                 let client = try RESPClient(port: port)
                 if protocolVersion == 3 { _ = try client.call("HELLO", "3") }

@@ -128,7 +128,7 @@ extension EndToEnd {
         func silentWaiting(protocolVersion: Int) throws {
             let server = try startSubject(.init(settings: [("enable-debug-command", "yes")]))
             let client = try server.connect(protocolVersion: protocolVersion)
-            // Enough for a walk that does not end in one turn.
+            // Writes so many keys that KEYS and SCAN need several turns of the event loop.
             for key in 0..<30_000 { client.enqueue([bytes("SET"), bytes("key:\(key)"), bytes("v")]) }
             for _ in 0..<30_000 { _ = try client.receive() }
             for command in [
@@ -157,7 +157,8 @@ extension EndToEnd {
                 client.close()
             }
             server.process.signal(SIGCONT)
-            // Accepted after all of them.
+            // The server accepts this connection after all the reset ones, so it has dealt with them by the time it
+            // replies.
             #expect(try server.connect().call("PING") == .simple(bytes("PONG")))
             #expect(!server.log.contains("refused"), "\(server.log)")
         }

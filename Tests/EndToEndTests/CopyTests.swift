@@ -61,7 +61,7 @@ extension EndToEnd {
             try mesh.start(1)
             try mesh.waitUntilWritable(1)
             #expect(!mesh.log(1).contains("no timestamp is used twice"), "\(mesh.log(1))")
-            // Also when it is started again.
+            // The copy rejects writes at its first start, and again after a restart.
             for _ in 0..<2 {
                 var reply = ""
                 let isTold = poll(forSeconds: 40) {

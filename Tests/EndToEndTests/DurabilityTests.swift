@@ -19,7 +19,8 @@ import Testing
         _ = try client.call("EXEC")
         _ = try client.call("DEL", "key:7")
         _ = try client.call("RENAME", "key:8", "renamed")
-        // A fast build could otherwise take its digest within that key's millisecond.
+        // Waits until "fleeting" has expired. A fast build could otherwise take the digest within that key's TTL of 1
+        // ms.
         try #require(try poll(forSeconds: 40) { try client.call("EXISTS", "fleeting") == .integer(0) })
     }
 
@@ -44,7 +45,7 @@ import Testing
                 #expect(try client.call("EXISTS", "key:7", "key:8", "fleeting") == .integer(0))
                 #expect(try client.call("GET", "renamed").string == "value 8")
             }
-            // Under SIGKILL, only the first fsync policy guarantees the writes of the last second, so wait for the
+            // After SIGKILL, only the fsync policy `always` guarantees the writes of the last second, so wait for the
             // sync.
             if signal == SIGKILL { _ = try client.call("WAITAOF", "1", "0", "5000") }
             before = try digest(server)

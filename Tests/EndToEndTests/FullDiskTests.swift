@@ -132,7 +132,8 @@ import Testing
         #expect(try poll(forSeconds: 40) { try client.call("SET", "writable", "1") == .ok })
         _ = try directory.write("", to: "full")
         let writer = try peer.connect()
-        // Replication pauses before smaller values have used the reserved space.
+        // The value has to be large: with smaller ones, replication would pause before the log's reserved space is used
+        // up.
         let value = [UInt8](repeating: 120, count: 5_000_000)
         #expect(try writer.call(bytes: [bytes("SET"), bytes("large"), value]) == .ok)
         #expect(try poll(forSeconds: 40) { try client.call("EXISTS", "large") == .integer(1) })

@@ -17,7 +17,7 @@ extension EndToEnd {
             let server = try startSubject(.init(threads: 1))
             // This write allocates the table of the key's partition before the limit is set.
             #expect(try server.connect().call("SET", "k", "1") == .ok)
-            // A container's limit, as far as a process can have one.
+            // Limits the address space of the process, to imitate the memory limit of a container.
             let limit = server.process.mappedBytes + 180 << 20
             let limited = try ChildProcess.run(
                 TestEnvironment.program("prlimit"), ["--pid", "\(server.process.identifier)", "--as=\(limit)"])

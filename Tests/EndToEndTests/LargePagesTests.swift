@@ -17,7 +17,8 @@ extension EndToEnd {
             let client = try server.connect()
             let kept = (0..<6000).map { bytes("{\($0 % 8)}kept:\($0)") }
             let deleted = kept.indices.map { bytes("{\($0 % 8)}deleted:\($0)") }
-            // Compaction empties a part of the spans, which lie between the others.
+            // Kept and deleted values are written alternately, so the spans that compaction empties lie between spans
+            // that stay in use.
             let keptValue = [UInt8](repeating: 107, count: 480)
             let deletedValue = [UInt8](repeating: 100, count: 800)
             _ = try client.pipeline(zip(kept, deleted).map { [bytes("MSET"), $0, keptValue, $1, deletedValue] })

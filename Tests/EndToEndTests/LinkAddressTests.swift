@@ -63,7 +63,7 @@ extension EndToEnd {
             for number in 0..<3 {
                 let client = try mesh.connect(number)
                 for other in 0..<3 { #expect(try client.call("GET", "while:\(other)").string == "away") }
-                // Both directions between all three, at the addresses of now.
+                // Each node must be linked to both peers in both directions, at their new addresses.
                 #expect(try poll(forSeconds: 40) { try mesh.info(number, "a2_peers_up") == 2 }, "\(mesh.log(number))")
             }
         }

@@ -99,8 +99,8 @@ extension EndToEnd {
                     .a2, .init(settings: [(name: "node-id", value: "2"), (name: "peer", value: seed)] + settings))
                 #expect(poll(forSeconds: 40) { stranger.log.contains(reason) }, "\(reason):\n\(stranger.log)")
             }
-            // The refusing node logs the first refusal at once, and counts the later ones; no dialler has sent its
-            // name.
+            // The refusing node logs the first refusal at once, and only counts the later ones. Its log cannot name
+            // node 2, because each dialler was refused before it sent its name.
             #expect(try mesh.node(0).log.contains("--cluster"))
             #expect(try !mesh.node(0).log.contains("node 2"))
         }

@@ -37,7 +37,8 @@ final class NotifySocket {
         }
     }
 
-    /// Whether `count` messages that contain this have come, within ten seconds.
+    /// Waits up to 40 seconds until `count` messages that contain `text` have arrived in total. Returns whether they
+    /// have.
     func hears(_ text: String, count: Int = 1) -> Bool {
         poll(forSeconds: 40) {
             take()

@@ -106,7 +106,7 @@ extension EndToEnd {
             let dialling = try PeerSpeaker(dialling: mesh.peerPorts[0], key: key)
             let isLinked = try dialling.link(as: identity, of: cluster) != nil
             var speakers = isLinked ? [dialling] : []
-            // The node dials back, and takes other messages there.
+            // The node dials back, and accepts other kinds of messages on that second link.
             if let accepted = PeerSpeaker(accepting: listener, key: key, seconds: 0.05),
                 try accepted.link(as: identity, of: cluster) != nil
             {

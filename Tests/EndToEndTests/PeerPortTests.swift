@@ -108,7 +108,7 @@ extension EndToEnd {
             let server = try ServerProcess.serving()
             let port = try #require(try info(server, "a2_peer_port").flatMap { Int($0) })
             let stranger = try RESPClient(port: port)
-            // Neither a client nor a peer: whatever it says does no harm.
+            // This connection speaks neither RESP nor the peer protocol. Its bytes must not delay the shutdown.
             stranger.enqueue(raw: Array("GET / HTTP/1.1\r\n\r\n".utf8))
             try? stranger.flush()
             var exit: ChildProcess.Exit?

@@ -121,7 +121,8 @@ final class PeerSpeaker {
         return true
     }
 
-    /// Links as the node of this identity; returns who has answered, or nil where this one was refused.
+    /// Runs the handshakes as the node `identity`. Returns the identity of the other end, or nil if no link is
+    /// established.
     func link(as identity: PeerIdentity, of cluster: ClusterID?) throws -> PeerIdentity? {
         guard try open() else { return nil }
         var handshake = Handshake(

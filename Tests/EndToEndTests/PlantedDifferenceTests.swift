@@ -7,13 +7,13 @@ import A2TestSupport
 import Synchronization
 import Testing
 
-/// A difference, made by changing what the subject is asked or what it is heard to say.
+/// A planted difference, which alters the requests that the subject gets or the replies that it gives.
 struct PlantedDifference: Sendable, CustomTestStringConvertible {
     let testDescription: String
     var seed: UInt64 = 1
-    /// The commands that the finding may be about.
+    /// The commands at which the shrunk finding may show the mismatch; nil allows any.
     let shownBy: Set<String>?
-    /// How many steps it must shrink to.
+    /// The most steps that the shrunk finding may have.
     let steps: Int
     var alterRequest: (@Sendable (Command) -> Command)?
     var alterReply: (@Sendable (Command, Reply) -> Reply)?

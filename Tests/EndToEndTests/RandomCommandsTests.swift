@@ -67,7 +67,7 @@ extension EndToEnd {
                 let run = DifferenceRun(
                     oracle: try Endpoint(server: oracle, protocolVersion: version),
                     subject: try Endpoint(server: subject, protocolVersion: version))
-                // A tier changes the default of maxmemory.
+                // CONFIG commands are left out, because a tier changes the default of maxmemory.
                 try run.runSeed(
                     seed, commands: plan.commandsPerSeed / 2, only: plan.only,
                     adapting: { $0.filter { !$0.name.hasPrefix("CONFIG") } }, into: &summary)

@@ -7,7 +7,7 @@ import Testing
 @Suite(.blocking) struct RepairTests {
     private let shortHistory = ["--log-segment-bytes", "1mb", "--snapshot-keep", "1", "--snapshot-keep-hours", "0"]
 
-    /// Writes 30 keys.
+    /// Writes 30 keys, and takes snapshots until the first segment of the log has been deleted.
     private func moveFirstSegmentIntoSnapshot(_ client: RESPClient, _ directory: TemporaryDirectory) throws {
         let value = String(repeating: "x", count: 100_000)
         for key in 0..<30 { #expect(try client.call("SET", "key:\(key)", value) == .ok) }

@@ -1,4 +1,4 @@
-/// Requests in every form a socket can deliver them, compared with redis-server where the answer is its to say.
+/// Requests in every form that a socket can deliver, compared with redis-server wherever a2 must answer as Redis does.
 import A2Base
 import A2TestSupport
 import Testing
@@ -132,7 +132,8 @@ extension EndToEnd {
             let other = try server.connect()
             for cut in 1..<request.count {
                 try client.send(raw: Array(request[..<cut]))
-                // The one loop has read the first part before it answers this.
+                // The server has one event loop, so it has read the first part of the request by the time it answers
+                // this PING.
                 _ = try other.call("PING")
                 try client.send(raw: Array(request[cut...]))
                 let replies = try (0..<4).map { _ in try client.receive() }

@@ -41,7 +41,7 @@ struct ServerPair {
     }
 }
 
-/// One subject with these options.
+/// Starts only the server under test, without an oracle.
 func startSubject(_ options: ServerProcess.Options = .init()) throws -> ServerProcess {
     try .start(TestEnvironment.subject, options)
 }

@@ -75,7 +75,8 @@ extension EndToEnd {
             let again = try restarted.connect()
             var commit: Int64?
             let deadline = ContinuousClock.now + .seconds(40)
-            // Without the pauses of `poll`, which would often miss the loading.
+            // Polls in a tight loop, because the pauses of `poll` would often miss the time in which the keyspace
+            // loads.
             while commit == nil, .now < deadline { commit = try again.keyspaceField("s", "commit")?.integerValue }
             #expect((commit ?? 0) > 0)
             #expect(try again.keyspaceField("s", "state") == .text("open"))
@@ -207,7 +208,8 @@ extension EndToEnd {
             #expect(try monitor.receive().string?.contains(#""EVAL""#) == true)
             #expect(try monitor.receive().string?.hasSuffix(#"lua] "get" "s:x""#) == true)
 
-            // The next owner knows no reader, and must still learn of the prefix.
+            // A new owner does not know the keys that `reader` has cached, so that whole cache is invalidated. It must
+            // still learn the prefix that `listener` tracks.
             try #require(try poll(forSeconds: 40) { try local.run("A2.KEYSPACE OWNER s 3") == .ok })
             #expect(try reader.receive().elements?.last?.isNull == true)
             try local.run("GET s:x")

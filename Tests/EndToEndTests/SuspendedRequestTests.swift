@@ -37,7 +37,8 @@ import Testing
         #expect(try client.call("EXISTS", "smuggled") == .integer(0))
     }
 
-    /// Two clients send their streams while something holds them; `resume` ends that once both wait.
+    /// Two clients send their streams to a server that the caller has made suspend them. Calls `resume` once both are
+    /// suspended, and then checks that the requests ran as they were sent.
     private func expectIntact(port: Int, sizes: [Int], resume: () throws -> Void) throws {
         let streams = (0..<2).map { Stream(client: $0, sizes: sizes) }
         let clients = try streams.map { stream in

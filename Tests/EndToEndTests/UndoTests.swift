@@ -33,7 +33,8 @@ extension RESPClient {
         return replies
     }
 
-    /// A time after all that was written so far, and before all that will be.
+    /// Returns a Unix time in milliseconds that is after all earlier writes and before all later ones. Syncs the log,
+    /// and waits until the server's clock has passed that time.
     fileprivate func mark() throws -> Int64 {
         func now() -> Int64 { Int64(Date().timeIntervalSince1970 * 1000) }
         try run(all: ["WAITAOF 1 0 0"])
@@ -124,7 +125,7 @@ extension EndToEnd {
             crashing.end(SIGKILL)
             let server = try ServerProcess.durable(in: directory, keepsPast)
             client = try server.connect()
-            // After a crash stamps lead the clock.
+            // These writes get stamps ahead of the clock, as writes do just after a crash.
             try client.run(all: ["INCR count", "HDEL hash b"])
             let second = (shown: try client.run(all: readings), time: try client.mark())
             try client.run(all: ["SET text wrong", "DEL text stream", "SET count 0", "SET fresh 1", "WAITAOF 1 0 0"])

@@ -22,7 +22,7 @@ import Testing
             client.enqueue(["INCR", "counter"].map { Array($0.utf8) })
             try client.flush()
         }
-        // Long enough for a stalled loop to be noticed.
+        // Twelve more watchdog messages take long enough that a stalled loop would have been noticed.
         #expect(manager.hears("WATCHDOG=1", count: manager.messages.count + 12))
         for client in clients { #expect(client.takeAvailable().isEmpty) }
         #expect(!server.process.output.contains("event loops are stalled"))

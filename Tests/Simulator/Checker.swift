@@ -9,7 +9,8 @@ extension Simulation {
         (Workload.keys + Workload.pair).map { nodes[node].view($0, at: time) }
     }
 
-    /// Nodes that have applied the same frames of a partition show the same, now and at any later time.
+    /// Checks that nodes which have applied the same frames of a partition show the same keys, now and at several later
+    /// times.
     mutating func compareEquals(_ moment: String) {
         for partition in Workload.partitions {
             for left in nodes.indices {
@@ -58,7 +59,7 @@ extension Simulation {
         if values[0] != values[1] { fail("node \(node) shows half a MULTI: \(values.map { text($0) })") }
     }
 
-    /// A node's versions are exactly what it has applied, and its cuts are nowhere ahead of any member.
+    /// Checks that the node's versions are exactly what it has applied, and that its cuts are not ahead of any member.
     mutating func checkVersions(_ node: Int, _ partition: Int) {
         let here = nodes[node].partition(partition)
         for stamp in here.pointee.versions.stamps {
@@ -82,7 +83,8 @@ extension Simulation {
         }
     }
 
-    /// Stamps rise, each frame follows the one before, none is used twice.
+    /// Checks for each node and partition that stamps rise, that each frame names its predecessor, and that no stamp is
+    /// used twice.
     mutating func checkStamps() {
         for node in nodes {
             var latest: [Int: Stamp] = [:]
@@ -97,7 +99,7 @@ extension Simulation {
         }
     }
 
-    /// Quiet and settled, no node remembers more than keys and values.
+    /// Checks that no member keeps merge metadata. Call it once the run is quiet and settled.
     mutating func checkMemory() {
         checkStamps()
         for node in 0..<memberCount {

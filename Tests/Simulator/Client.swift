@@ -52,7 +52,7 @@ extension Simulation {
         return model
     }
 
-    /// The node now shows what the model holds.
+    /// Checks that the node shows the same keys as `model`. `command` only labels a failure.
     mutating func expect(_ model: RedisModel, _ node: Int, _ command: String) {
         for key in Workload.keys + Workload.pair {
             let shown = nodes[node].view(key, at: model.now)

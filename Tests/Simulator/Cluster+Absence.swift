@@ -16,7 +16,8 @@ extension Cluster {
 
     /// Call once all other faults have ended. The operator acts only afterwards.
     func checkRecoveryWithoutLostMember() {
-        // A copied directory waits for every member, and so does a node that leaves.
+        // Recovery is not required after a rollback or a departure, because a node on a copied directory waits for
+        // every member, and so does a node that leaves.
         let mustRecover = counts.setBack == 0 && counts.departures == 0
         counts.departures += 1
         guard mustRecover else { return }

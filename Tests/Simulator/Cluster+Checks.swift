@@ -67,7 +67,7 @@ extension Cluster {
 
     // MARK: one node
 
-    /// A node shows exactly what its versions say that it has.
+    /// Checks that each ledger key on the node has exactly the writes that the node's version vector covers.
     func checkLedger(_ index: Int, _ node: ClusterNode, _ when: String) {
         for key in Ledger.keys.indices where node.phase(Ledger.partitions[key]).isHeld {
             if node.core.partition(Ledger.partitions[key]).pointee.causal.showsMore { continue }
@@ -202,8 +202,9 @@ extension Cluster {
         node.formerReplica = node.replica
     }
 
-    /// A new process of a replica has continued from an earlier frame: no node may have what came after it. What the
-    /// new process has written may lie among the stamps that were lost, if its clock is behind.
+    /// Records that a new process of `replica` has continued from the stamp `from`, so that its writes after that and
+    /// up to `to` are lost. Checks that no other node has any of them. Writes from the life `life` on are not lost,
+    /// although their stamps may lie in that range if the clock is behind.
     private func lose(
         _ replica: Replica, _ partition: Int, from: Stamp, to: Stamp, before life: Int, of slot: Int
     ) {
@@ -227,7 +228,8 @@ extension Cluster {
 
     // MARK: several nodes
 
-    /// A node has founded, joined or given up a cluster.
+    /// Checks that no other place is in a second cluster or has the same node id. Call it when the node has founded,
+    /// joined or given up a cluster.
     func checkFormation(_ index: Int, _ node: ClusterNode) {
         guard let id = node.cluster.id else { return }
         if !knownClusters.contains(id) { knownClusters.append(id) }
@@ -244,7 +246,8 @@ extension Cluster {
         }
     }
 
-    /// Nodes that have applied the same frames of a partition show the same, now and at any later time.
+    /// Checks that nodes which have applied the same frames of a partition show the same keys, now and at several later
+    /// times.
     private func compareEquals(_ when: String) {
         let running = members
         var start = now
@@ -294,7 +297,8 @@ extension Cluster {
             guard let node = slots[index].node, node.takesWrites, !isSpread || !spreading.hasLostDisk else { continue }
             let counted = node.report.counted
             for other in members where other != index {
-                // A node that still fetches its earlier writes has lost what it announced before.
+                // Skips a peer that is still fetching its earlier writes, because it may have lost writes that it had
+                // announced.
                 guard let peer = slots[other].node, peer.takesWrites || slots[other].keepsWhatItSays,
                     counted.contains(peer.replica)
                 else { continue }
@@ -377,7 +381,8 @@ extension Cluster {
             }
             let sentBefore = node.core.sent.count
             if let history = historyLeft(index, node) { return "\(name) remembers \(history)" }
-            // The check ran the node's maintenance, after the earlier nodes had been compared with it.
+            // `historyLeft` has run this node's maintenance. If that wrote a frame, the comparisons with the earlier
+            // nodes are outdated.
             if node.core.sent.count > sentBefore { return "\(name) has just written during maintenance" }
         }
         return nil
@@ -423,7 +428,7 @@ extension Cluster {
         if isSpread { checkNothingLost() }
         // No event runs after a failure, so the checks below would report a cluster that is stuck.
         guard failures.isEmpty else { return }
-        // Comparing all data finds nothing.
+        // Makes every member compare all its data with its peers, which must find no difference.
         for index in members {
             slots[index].node?.stack.request(.sync(node: nil), moment(index))
             planTurn(index, in: 0)
@@ -433,11 +438,12 @@ extension Cluster {
             for (node, count) in busyMembersOfNextSecond() { fail("node \(node) does \(count) turns a second at rest") }
         }
         check("after comparing")
-        // The cuts may have come into a node's log once more.
+        // A node may log its cuts once more after the comparison, so allow time for that.
         for _ in 0..<10 where plan.durablePercent > 0 && reasonForUnrest() != nil { advance(to: now + 200) }
         // The check has loaded cold values, whose marks settle only in memory.
         for _ in 0..<10 where SimNode.spillsValues && reasonForUnrest() != nil { advance(to: now + 200) }
-        // A deadline may pass at any time.
+        // A key may expire at any time and make a node's upkeep write a frame, so wait longer if such a frame was
+        // written.
         var reason = reasonForUnrest()
         for _ in 0..<200 where reason != nil && amendedAt >= start {
             advance(to: now + 200)

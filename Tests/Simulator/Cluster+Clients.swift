@@ -31,7 +31,8 @@ struct Ledger {
     static let keys = counters + sets + texts
     static let partitions = keys.map { $0.withView { Slots.partition(of: $0) } }
     var entries: [Entry] = []
-    /// Packed words are adjacent, at the position of the last.
+    /// The packs of the texts' words: the frame of each, and the range of stamps that it packs. Packed words are
+    /// adjacent in their text, at the position of the last one.
     var packs: [(key: Int, frame: Stamp, range: ClosedRange<Stamp>)] = []
 
     static func isText(_ key: Int) -> Bool { key >= counters.count + sets.count }
@@ -81,7 +82,7 @@ extension Cluster {
         planTurn(index, in: Int64(random.below(3)))
     }
 
-    /// The gate is shut: writes are refused and reads are served.
+    /// Checks that a node whose write gate is shut refuses a SET, and appends nothing to its backlog.
     private func readOnly(_ index: Int, _ node: ClusterNode) {
         let end = node.core.node.backlog.end
         let reply = node.core.run([Array("SET".utf8), Workload.keys[0], [49]])
@@ -140,7 +141,7 @@ extension Cluster {
         expect(model, index: index, node: node, command: name)
     }
 
-    /// A value that takes its share of the backlog, or more than a frame may.
+    /// Writes a value of a few kilobytes to fill the backlog, or sometimes one that is too large for an ordinary frame.
     private func fill(_ index: Int, _ node: ClusterNode) {
         if plan.overruns, chance(20) { return overrun(index, node) }
         let size = chance(15) ? 20_000 : 500 + random.below(3000)
@@ -151,7 +152,7 @@ extension Cluster {
         if node.core.run([Array("SET".utf8), key, value]) != .ok { fail("SET of \(size) bytes failed") }
     }
 
-    /// More at once than the backlog holds, so that a peer that has not read it by now has lost its place.
+    /// Writes more at once than the backlog holds, so that each peer's stream loses its position in the backlog.
     private func overrun(_ index: Int, _ node: ClusterNode) {
         guard serves(node, [Self.bigKeys[0]]) else { return }
         note("\(slots[index].number) writes a backlog full")
@@ -166,7 +167,7 @@ extension Cluster {
     /// More than a bucket holds, so that a state is sent in several pieces.
     static let replacedKeys = (0..<48).map { Array("{a}r\($0)".utf8) }
 
-    /// Replaces or deletes what the node shows.
+    /// Sets or deletes one of `replacedKeys`, and records the value that the client saw before in `replaced`.
     private func replace(_ index: Int, _ node: ClusterNode) {
         let key = pick(Self.replacedKeys)
         guard serves(node, [key]) else { return }

@@ -22,7 +22,7 @@ struct ClusterWalk {
     var partition = 0
     var export: StateExport?
     var bytes: [UInt8] = []
-    /// The log's end when the last partition was done.
+    /// The number of batches in the log when the last partition had been written; nil until then.
     var end: Int?
 }
 
@@ -130,7 +130,8 @@ extension Cluster {
             return readOwnFrames(index, node)
         }
         if slots[index].disk?.sync == .always, node.stack.hasAllOwnWrites { slots[index].disk?.isWhole = true }
-        // A server renews it when a peer's stamp comes, and a quota transfer may follow that at once.
+        // Renews the lease, as a server does when it receives a peer's stamp, because a quota transfer may follow that
+        // stamp at once.
         if plan.hasQuotas { renewLease(index) }
         let entries = node.core.takeEntries()
         if entries.isEmpty { return }
@@ -241,7 +242,8 @@ extension Cluster {
         return true
     }
 
-    /// The snapshot counts once the log is on the disk up to the walk's end; then the log before it may go.
+    /// Installs the snapshot once the log is synced up to where the snapshot's walk ended, and then drops the log from
+    /// before the walk began.
     private func finishWalk(_ index: Int, _ node: ClusterNode) {
         guard let walk = node.walk, let end = walk.end, let disk = slots[index].disk,
             disk.batchesSynced >= end
@@ -255,7 +257,8 @@ extension Cluster {
 
     // MARK: ending
 
-    /// The process is gone. `isClean`: it has synced everything.
+    /// Records what the disk keeps when the node's process ends. With `isClean` the log is synced first; otherwise a
+    /// random tail of the unsynced batches is lost.
     func leaveDisk(_ index: Int, _ node: ClusterNode, isClean: Bool) {
         guard slots[index].disk != nil else { return }
         drain(index)
@@ -275,7 +278,7 @@ extension Cluster {
         slots[index].disk = disk
     }
 
-    /// A copy of a running node's directory holds what a crash would leave.
+    /// Saves a copy of a running node's disk for a later rollback. The copy holds what a crash would leave.
     func copyDisk(_ index: Int) {
         guard let node = slots[index].node, !node.isOutside, node.takesWrites else { return }
         drain(index)
@@ -311,7 +314,7 @@ extension Cluster {
         if let disk = slots[index].disk { slots[index].disk = ClusterDisk(replica: disk.founder, sync: disk.sync) }
     }
 
-    /// A line that reports a fault which only an empty restart repairs.
+    /// If the log line `text` tells the operator to restart the node with an empty directory, schedules that.
     func obeyOperator(_ index: Int, _ node: ClusterNode, _ text: String) {
         guard plan.durablePercent > 0, !node.isOutside else { return }
         let isOut =

@@ -114,7 +114,8 @@ extension Cluster {
 
     // MARK: processes
 
-    /// The process is gone and with it all it had in memory.
+    /// Ends the node's process abruptly, with the loss of its memory. With `returns`, a new process starts within five
+    /// seconds.
     func crash(_ index: Int, returns: Bool) {
         guard let node = slots[index].node else { return }
         note("node \(slots[index].number) crashes")
@@ -131,7 +132,7 @@ extension Cluster {
         queue.insert(.start(node: index), at: now + [10, 300, 2000, 5000][random.below(4)])
     }
 
-    /// The process is asked to end.
+    /// Stops the node in order, with a goodbye and a synced log, and schedules its next start.
     func restart(_ index: Int) {
         guard let node = slots[index].node else { return }
         note("node \(slots[index].number) ends in order")
@@ -175,7 +176,8 @@ extension Cluster {
         }
     }
 
-    /// The process of a node that has left ends.
+    /// Ends the process of a node that no longer takes part, and empties its disk. With `returns`, it starts again
+    /// later.
     func stop(_ index: Int, returns: Bool) {
         guard let node = slots[index].node, node.isOutside else { return }
         // The node gives its partitions away first.
@@ -217,14 +219,14 @@ extension Cluster {
         planTurn(index, in: 0)
     }
 
-    /// The operator stops the node once it has left.
+    /// Marks the node as leaving, and schedules the operator's attempt to stop it in six seconds.
     func expectDeparture(_ index: Int, _ node: ClusterNode) {
         node.isOutside = true
         node.isAskedToLeave = true
         queue.insert(.stop(node: index), at: now + 6000)
     }
 
-    /// Any member expels a node that is no longer running.
+    /// Makes a member expel a node that is down. If none is down, the last member crashes first.
     private func expel() {
         let gone = slots.indices.filter { slots[$0].node == nil && slots[$0].isToRestart }
         guard members.count > 1, let index = gone.first ?? members.last, let by = members.first, by != index else {
@@ -256,8 +258,8 @@ extension Cluster {
         note("the clock of node \(slots[index].number) is \(minutes) minutes off")
     }
 
-    /// An incarnation of an expelled node may have turned up that was not known then: the operator expels it
-    /// once more.
+    /// Expels every dead peer that will not restart. An incarnation of an expelled node may have turned up that was
+    /// unknown at the first expulsion.
     private func expelTheGone() {
         guard let first = members.first, let node = slots[first].node else { return }
         for peer in node.report.peers where peer.health == "dead" {
@@ -329,13 +331,14 @@ extension Cluster {
 
     // MARK: the end
 
-    /// All machines are suspended for longer than any clock ever led, and wake up.
+    /// Advances the time by eleven minutes without running events, as if all machines were suspended. That is longer
+    /// than any clock has been ahead.
     private func sleep() {
         note("everybody sleeps")
         now += 11 * 60_000
     }
 
-    /// Everything that was wrong is put right, and then the cluster has to come to rest by itself.
+    /// Repairs all faults, and checks that the cluster then comes to rest.
     func quiesce() {
         note("all is put right")
         isQuiescing = true

@@ -42,7 +42,8 @@ extension Cluster {
         }
     }
 
-    /// The first node gets the contents, each on the link that its flags choose. Returns a violated invariant.
+    /// Passes each forged message to the first node, on the link that its flags choose. Returns the first violated
+    /// invariant, or nil if there is none.
     public func receive(forged messages: [(flags: UInt8, bytes: [UInt8])]) -> String? {
         guard let node = slots[0].node else { return nil }
         for (flags, content) in messages {

@@ -133,7 +133,7 @@ extension Cluster {
             obey(receiver.node)
             drain(receiver.node)
             planTurn(receiver.node, in: Int64(random.below(4)))
-            // There is room again.
+            // The pipe has room again, so the sender can continue.
             let sender = connection.ends[end]
             if sender.isOpen, let other = running(sender.node, sender.life), let at = other.index(link: sender.link) {
                 pump(other, other.links[at])
@@ -191,7 +191,7 @@ extension Cluster {
         for end in 0...1 {
             let pipe = connections[number].pipes[end]
             if !pipe.isEmpty {
-                // Some of it still comes.
+                // A random prefix of the chunks in transit still arrives.
                 let kept = random.below(pipe.chunks.count - pipe.head + 1)
                 connections[number].pipes[end].truncate(chunks: kept)
             }

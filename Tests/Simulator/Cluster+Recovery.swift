@@ -82,7 +82,7 @@ extension Cluster {
         }
     }
 
-    /// Nothing that was sent or acknowledged is missing.
+    /// Checks that the recovered node has all of its own writes that any running peer has.
     private func checkWhole(_ index: Int, _ node: ClusterNode) {
         for other in members where other != index {
             guard let peer = slots[other].node, peer.cluster.id == node.cluster.id else { continue }

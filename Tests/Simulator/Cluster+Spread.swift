@@ -65,7 +65,8 @@ extension Cluster {
         }
     }
 
-    /// The other partitions stay where they are, so that the node's moves are those of the clients' partitions.
+    /// Forces a plan with random holders for the watched partitions on this node, and on most others of its region. The
+    /// plan does not move the other partitions, so that the node's moves are those of the partitions that clients use.
     private func forceRandomPlan(_ index: Int) {
         let neighbours = members.filter { region($0) == region(index) }
         var forced = [[UInt8]](repeating: [], count: Slots.partitionCount)
@@ -100,7 +101,8 @@ extension Cluster {
 
     // MARK: checks
 
-    /// Call after each turn.
+    /// Notes the watched partitions whose phase has changed, checks each drop, and crashes the node if a partition has
+    /// reached `phaseToCrashIn`. Call it after each turn.
     func notePhases(_ index: Int, _ node: ClusterNode) {
         var mustCrash = false
         for partition in Self.watchedPartitions where node.phase(partition) != node.formerHolding[partition] {
@@ -117,7 +119,8 @@ extension Cluster {
         crash(index, returns: true)
     }
 
-    /// Every holder with a base has the writes of the node that drops the partition, and there is one.
+    /// Checks the drop of a partition, unless a disk has been lost: another copy must remain, and each running holder
+    /// with a base must have the dropping node's writes.
     private func checkDrop(_ index: Int, _ node: ClusterNode, _ partition: Int) {
         counts.drops += 1
         node.dropped.insert(partition)
@@ -182,7 +185,8 @@ extension Cluster {
         }
     }
 
-    /// Nil once the node holds what its plan says, at the same versions as the other holders.
+    /// Describes why the node's moves are unfinished. Nil once it holds the partitions of its plan, at the same
+    /// versions as the other holders.
     func unfinishedMove(_ node: ClusterNode) -> String? {
         let view = node.core.node.cluster.holdings.view
         if let wait = view.waits.first { return "waits for \(wait)" }
@@ -213,7 +217,9 @@ extension Cluster {
         return nil
     }
 
-    /// At rest. A process that has never crashed has lost none of its writes, wherever they have moved.
+    /// Checks that each watched partition has a confirmed holder, and that no write of a running process is lost,
+    /// wherever its partition has moved. Writes are not checked if a disk was lost. Call it once the cluster is at
+    /// rest.
     func checkNothingLost() {
         let nodes = members.compactMap { slots[$0].node }
         for partition in Self.watchedPartitions where !nodes.isEmpty {

@@ -34,7 +34,7 @@ public final class Cluster {
         public var joins = 0
         public var departures = 0
         public var newReplicas = 0
-        /// The numbers of replica ids that became free again, and of those that a node has taken.
+        /// The number of replica ids that became free again. `namesTaken` counts those that a node has then taken.
         public var namesFreed = 0
         public var namesTaken = 0
         public var jumps = 0
@@ -51,7 +51,8 @@ public final class Cluster {
         public var setBack = 0
         /// Short-lived keys that a sweep has removed by a frame.
         public var sweptKeys = 0
-        /// The numbers of partitions that nodes have taken and dropped. Only the partitions that clients use count.
+        /// The number of partitions that nodes have taken. `drops` counts those that they have dropped. Only the
+        /// partitions that clients use count.
         public var takes = 0
         public var drops = 0
 
@@ -95,7 +96,7 @@ public final class Cluster {
         /// A node learns that a connection of its is gone.
         case lose(connection: Int, end: Int, reason: String)
         case client
-        /// The periodic sync of a node's log. `walk` continues a snapshot.
+        /// The periodic sync of a node's log. The event `walk`, below, writes the next slice of a snapshot.
         case sync(node: Int, life: Int)
         /// A single sync that the node has requested.
         case syncOnce(node: Int, life: Int)
@@ -107,7 +108,8 @@ public final class Cluster {
         case heal(from: Int, to: Int)
     }
 
-    /// A place for a process: its address and its clock outlive it.
+    /// A place in which one process after another runs. The address, the clock and the disk belong to the place, and
+    /// outlive each process.
     struct Slot {
         /// The node id; 0 until the cluster has assigned one.
         var number: UInt8
@@ -120,9 +122,9 @@ public final class Cluster {
         var isToRestart = false
         /// The node left or was expelled, and has not come back.
         var isGone = false
-        /// The operator starts it again, empty.
+        /// Whether the operator starts the node again, empty, after stopping it.
         var comesBack = false
-        /// Nil for one that keeps no log.
+        /// The node's disk; nil for a node that keeps no log.
         var disk: ClusterDisk?
         /// An earlier copy of the disk, to which the node can be set back.
         var copy: ClusterDisk?
@@ -259,7 +261,7 @@ public final class Cluster {
     var isQuiescing = false
     /// The place of the member that never returns.
     var lostPlace: Int?
-    /// In the order of their founding.
+    /// The ids of all clusters that nodes have founded, oldest first.
     var knownClusters: [ClusterID] = []
     var latestCluster: ClusterID? { knownClusters.last }
     /// The operator has run A2.INIT, or has started a node without --peer beside others.
@@ -270,7 +272,7 @@ public final class Cluster {
         return node
     }
 
-    /// Places where a process runs that takes part.
+    /// The indices of the slots whose process is running, and has not left or been expelled.
     var members: [Int] { slots.indices.filter { slots[$0].node != nil && slots[$0].node?.isOutside == false } }
 
     func moment(_ index: Int) -> Moment { slots[index].clock.moment(now) }
@@ -285,7 +287,7 @@ public final class Cluster {
         start(index, seeds: seeds)
     }
 
-    /// Starts, or starts again. Its seeds are all other nodes, or one member.
+    /// Starts a process in this slot. Its seeds are all other nodes, one member, or none if its disk lists its peers.
     func start(_ index: Int) {
         var seeds = slots.indices.filter { $0 != index && (slots[$0].node != nil || slots[$0].isToRestart) }
         if seeds.count > 1, chance(50), case let one = pick(seeds), slots[one].node?.isComplete == true {
@@ -348,7 +350,7 @@ public final class Cluster {
         queue.insert(.turn(node: index, life: node.life), at: node.nextTurn)
     }
 
-    /// The loops' upkeep, which may write a frame.
+    /// Runs the upkeep that an event loop does for one partition, which may write a frame.
     func maintain(_ index: Int, _ node: ClusterNode, _ partition: Int) {
         node.core.setClock(moment(index).unixMilliseconds)
         renewLease(index)
@@ -478,7 +480,7 @@ public final class Cluster {
         }
     }
 
-    /// Adds up what a process has counted.
+    /// Adds the counters of the slot's current process to `counts`.
     func collect(_ index: Int) {
         guard let node = slots[index].node else { return }
         let report = node.report

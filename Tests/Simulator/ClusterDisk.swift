@@ -36,11 +36,11 @@ struct ClusterDisk {
     var hasBookedMeters = true
     var knownIncarnation: UInt128?
     var leaseMilliseconds: Int64 = 0
-    /// All that was sent or acknowledged is on the disk.
+    /// Whether the disk has every write that the node has sent or acknowledged.
     var isWhole = false
     var isCopy = false
 
-    /// The replica that the log began with, and in which of the place's lives.
+    /// The replica id with which the log began. `firstLife` is the life of the slot in which it began.
     let founder: Replica
     var firstLife = 0
     var snapshot: Snapshot?
@@ -48,7 +48,7 @@ struct ClusterDisk {
     /// The number of batches that were dropped from the front of `batches`.
     var batchesDropped = 0
     var batchesSynced = 0
-    /// The last batch kept was cut by a crash.
+    /// Whether a crash has truncated the last of `batches`.
     var isCut = false
     /// The versions of the watched partitions that were synced when the process ended. A recovered node must cover
     /// them.
@@ -84,7 +84,7 @@ struct ClusterDisk {
     }
 
     /// Simulates a loss of power: the unsynced entries survive up to a random point, which may be in the middle of a
-    /// batch.
+    /// batch. Returns the number of batches that did not survive whole.
     mutating func lose(random: inout SeededRandom) -> Int {
         let unsynced = batchesWritten - batchesSynced
         guard unsynced > 0 else { return 0 }

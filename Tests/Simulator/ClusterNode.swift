@@ -10,7 +10,7 @@ import A2NodeState
 import A2PeerWire
 import A2Replication
 
-/// A node's clocks, as far as they are from the time of the simulation.
+/// A node's wall clock and monotonic clock, as deviations from the time of the simulation.
 struct SimClock {
     var skewMilliseconds: Int64
     /// Parts in a million that the clock gains.

@@ -30,11 +30,11 @@ public struct ClusterPlan: Sendable {
         case everything
         /// Nodes that keep a log: crashes that lose its tail, restarts, power lost everywhere at once.
         case disks
-        /// The same while snapshots are written all the time.
+        /// The faults of `disks`, while snapshots are written all the time.
         case snapshots
         /// Snapshots that take as long to write as writes take to settle everywhere.
         case slowWalks
-        /// Some keep a log and some do not.
+        /// Some nodes keep a log, and some do not.
         case mixed
         /// Nodes lose writes again and again, for so long that their former replica ids become free and are reused.
         case names
@@ -64,7 +64,7 @@ public struct ClusterPlan: Sendable {
     public var outputBytesMax = 1 << 20
     /// The size of one slice of a partition's state. The sender keeps working between slices.
     public var stateMessageBytesMax = 1 << 18
-    /// Pipes that take a few bytes a millisecond.
+    /// The percentage of pipes that carry only a few bytes a millisecond.
     public var slowPipesPercent = 0
     public var timing: ReplicationTiming
     /// The faults that may be injected, each with its relative weight.
@@ -77,11 +77,11 @@ public struct ClusterPlan: Sendable {
     public var patchesMostly = false
     /// More than the backlog holds is written at once, now and then.
     public var overruns = true
-    /// Some are cut off from the others at first.
+    /// Whether some nodes are cut off from the others at the start.
     public var startsApart = false
     /// No node has a --node-id.
     public var assignsNodeIDs = false
-    /// Words are added to texts.
+    /// Whether clients append words to the texts of the `Ledger`.
     public var appends = false
     /// Whether clients replace and delete unique values, none of which may reappear. Must be off where a crash can lose
     /// a remove.
@@ -90,11 +90,12 @@ public struct ClusterPlan: Sendable {
     public var durablePercent = 0
     /// See `ShortLivedKeys`.
     public var hasShortLivedKeys = false
-    /// Otherwise expired keys stay until the end, as on a node whose sweep lags.
+    /// Whether nodes sweep expired keys during the run. Otherwise these stay until the end, as on a node whose sweep
+    /// lags.
     public var sweepsMeanwhile = false
     /// One member dies early, and the others have to recover before the operator expels it.
     public var losesMember = false
-    /// About how long between two snapshots; 0: none.
+    /// The approximate time between two snapshots of a node; 0 takes no snapshots.
     public var walkMilliseconds = 0
     /// The longest pause between two snapshot slices of the partition that has most keys; 0 uses the same pauses as for
     /// the others.
@@ -105,7 +106,7 @@ public struct ClusterPlan: Sendable {
     /// have only two, which is quicker.
     var hasAllDatabases = false
     public var faultsOfQuotas: QuotaFaults = []
-    /// Nil: every node holds everything.
+    /// The number of copies of each partition in a region; nil if every node holds all partitions.
     public var copies: UInt8?
     public var regionCount = 1
     /// The most nodes that can run.
@@ -113,7 +114,8 @@ public struct ClusterPlan: Sendable {
     /// Turns happen at multiples of this, so that a large cluster handles many messages in each.
     public var turnMilliseconds: Int64 = 1
     #if DEBUG
-        /// Rules left out.
+        /// The merge rules that the nodes leave out, for mutation tests. `faultsOfReplication` is the same for
+        /// replication.
         public var mergeFaults: Faults = []
         public var faultsOfReplication: ReplicatorFaults = []
     #endif
@@ -194,7 +196,7 @@ public struct ClusterPlan: Sendable {
         if faults.contains(where: { $0.0 == .crash }) { faults += [(.longDeath, 1), (.crashInPhase, weight)] }
     }
 
-    /// Every link begins with proofs, and is sealed from then on.
+    /// Whether the cluster has a peer secret, so that each link begins with proofs of it and is sealed from then on.
     var hasSecret: Bool { [.churn, .flips, .everything, .diskEverything].contains(profile) }
 
     private mutating func setUpAbsences() {
@@ -202,7 +204,7 @@ public struct ClusterPlan: Sendable {
         milliseconds = 50_000
         clientMilliseconds = 20
         disturbMilliseconds = 15_000
-        // Some members return by frames, and some by states.
+        // With this backlog, some returning members catch up by frames, and others by state transfer.
         backlogBytes = 1 << 15
         hasShortLivedKeys = true
         sweepsMeanwhile = true
@@ -301,6 +303,6 @@ public enum ClusterFault: Sendable {
     case replan
     /// A process stays away until it has substitutes.
     case longDeath
-    /// The next node crashes whose copy of a clients' partition reaches a chosen phase of a move.
+    /// The next node whose copy of a watched partition reaches a randomly chosen phase of a move crashes.
     case crashInPhase
 }

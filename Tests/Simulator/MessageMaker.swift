@@ -280,7 +280,7 @@ public struct MessageMaker {
         return holding
     }
 
-    /// The right length and checksum around any content.
+    /// Wraps any content in a message envelope with a valid length and checksum.
     public static func envelope(_ content: [UInt8]) -> [UInt8] {
         var buffer = ByteBuffer()
         buffer.append(littleEndian: UInt32(content.count))

@@ -144,7 +144,7 @@ public struct RedisModel: Equatable {
             store(a[1], value)
             return .integer(1)
         case "BITFIELD":
-            // key SET u8 offset value, again and again
+            // The arguments of BITFIELD are the key, and then any number of "SET u8 offset value".
             let fields = stride(from: 2, to: a.count, by: 4).map {
                 (at: Int(number(a[$0 + 2])), count: 8, value: number(a[$0 + 3]))
             }
@@ -153,7 +153,7 @@ public struct RedisModel: Equatable {
         }
     }
 
-    /// Returns what the bits were.
+    /// Writes the bit fields, and returns their former values.
     private mutating func writeBits(
         _ key: Bytes, _ fields: [(at: Int, count: Int, value: Int64)]
     ) throws -> [ReplyValue] {
@@ -280,7 +280,8 @@ public struct RedisModel: Equatable {
 }
 
 extension RedisModel {
-    /// The deadline itself shows in what the node shows later.
+    /// Returns the reply of HPEXPIRE for one field. The model keeps no deadlines of fields, because each command starts
+    /// from what the node shows by then.
     private mutating func expireField(_ key: Bytes, _ field: Bytes, _ milliseconds: Int64) throws -> Int64 {
         var found = try pairs(key)
         guard let index = found.firstIndex(where: { $0.name == field }) else { return -2 }

@@ -71,7 +71,8 @@ extension Cluster {
         shortLived.uses[key] = use
     }
 
-    /// The frames of one node's upkeep remove only young keys, and only ten seconds after their end.
+    /// Checks the frames of one node's upkeep. They may remove a key no sooner than ten seconds after it has ended, and
+    /// only if it is young: written too late for an unreachable member to have seen it.
     func checkSweep(_ index: Int, _ node: ClusterNode, _ frames: ArraySlice<SentFrame>) {
         for frame in frames {
             for cell in frame.keys {
@@ -94,14 +95,15 @@ extension Cluster {
         }
     }
 
-    /// The sweep also removes the loser of two types, once the key has settled.
+    /// Whether concurrent writes can give the key two types. `checkSweep` skips such keys, because the sweep also
+    /// removes the losing type once the key has settled.
     private static func mayHaveTwoTypes(_ key: [UInt8]) -> Bool {
         key[3] == UInt8(ascii: "x") && Int(String(decoding: key.dropFirst(4), as: UTF8.self)).map { $0 % 3 } == 2
     }
 
     // MARK: sessions
 
-    /// The key's keeper is this node, or a peer whose heartbeats arrive.
+    /// Creates a session key, and chooses the node that will renew it: this one, or a peer whose heartbeats arrive.
     private func openSession(_ index: Int, _ node: ClusterNode) {
         let heard = node.report.peers.filter {
             $0.incoming == .up && ($0.silentMilliseconds ?? .max) < 1000 && ($0.lagMilliseconds ?? .max) < 1000
@@ -116,7 +118,8 @@ extension Cluster {
         shortLived.sessions.append(ShortLivedKeys.RenewedKey(key: key, keeper: keeper, renewedAt: now))
     }
 
-    /// Called about once a second.
+    /// Makes each keeper renew the TTL of its sessions, and fails if a session that it has seen is gone. Call it about
+    /// once a second.
     func renewSessions() {
         for (number, session) in shortLived.sessions.enumerated() where !isQuiescing {
             guard now - session.renewedAt > 1500, session.isKept || now - session.renewedAt < 3000,

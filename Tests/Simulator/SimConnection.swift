@@ -16,11 +16,11 @@ final class SimConnection {
         var bytesWaiting = 0
         var capacity: Int
         var delayMilliseconds: Int64
-        /// Zero: no limit.
+        /// The pipe's rate limit; 0 means no limit.
         var bytesPerMillisecond: Int
         /// When the last byte taken arrives.
         var lastDue: Int64 = 0
-        /// An arrival has been planned.
+        /// Whether an `arrive` event for this pipe is in the queue.
         var isPlanned = false
         /// The sender has closed. The waiting bytes are delivered, and then the end of the stream.
         var isFinished = false
@@ -53,7 +53,7 @@ final class SimConnection {
             return bytes
         }
 
-        /// Keeps the first pieces of what waits.
+        /// Keeps the first `count` waiting chunks and drops the others. The pipe is broken from then on.
         mutating func truncate(chunks count: Int) {
             isBroken = true
             chunks.removeSubrange((head + count)...)
@@ -70,7 +70,7 @@ final class SimConnection {
     struct End {
         let node: Int
         let life: Int
-        /// The node's number for it.
+        /// The number by which the node at this end knows the link.
         let link: Int
         /// The node's side has not been closed.
         var isOpen = true

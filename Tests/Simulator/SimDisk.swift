@@ -23,7 +23,8 @@ public final class SimDisk: Disk {
     }
 
     private final class Node {
-        /// The contents that readers see, those that survive a crash, and the writes in between.
+        /// `current` is what readers see, and `durable` is what certainly survives a crash. `pending` has the unsynced
+        /// changes between the two.
         var current: [UInt8] = []
         var durable: [UInt8] = []
         var pending: [Change] = []
@@ -59,9 +60,10 @@ public final class SimDisk: Disk {
 
     /// Room for all files together.
     public var capacityBytes = Int.max
-    /// After so many more operations the machine is gone: everything fails until `crash`.
+    /// The number of operations until the machine loses power. Every later operation fails, until `kill` or `crash`
+    /// resets it.
     public var operationsLeft = Int.max
-    /// The next operation of a kind fails with this.
+    /// For each kind of operation, the errno with which the next one fails.
     public var failures: [Operation: Int32] = [:]
     /// Writes take fewer bytes than asked, now and then.
     public var writesShort = false
@@ -177,7 +179,8 @@ public final class SimDisk: Disk {
         nameChanges.append(.unlink(path))
     }
 
-    /// Takes effect on the platter at once, with all pending changes of names inside, as a file system may choose to.
+    /// Renames a directory, or removes it if `new` is nil. The change is durable at once, together with all pending
+    /// changes of names inside it, as a file system may choose.
     private func moveDirectory(_ old: String, to new: String?) {
         func isInside(_ path: String) -> Bool { path == old || path.hasPrefix(old + "/") }
         func moved(_ path: String) -> String? { isInside(path) ? new.map { $0 + path.dropFirst(old.count) } : path }
@@ -232,7 +235,7 @@ public final class SimDisk: Disk {
         do throws(StorageError) {
             try step(.write, "write", path)
         } catch {
-            // Part of it may have got there all the same.
+            // A failed write may still have written a prefix of its bytes.
             change(node, .write(offset: offset, bytes: Array(taken.prefix(random.below(count + 1)))))
             throw error
         }
@@ -323,7 +326,7 @@ public final class SimDisk: Disk {
 
     // MARK: What happens to it
 
-    /// The process ends; what it wrote is still in the system's memory.
+    /// Simulates the end of a process: its handles and locks are released, and its unsynced writes stay readable.
     public func kill() {
         for node in names.values {
             node.exclusiveHolder = nil
@@ -334,7 +337,7 @@ public final class SimDisk: Disk {
         failures = [:]
     }
 
-    /// The power goes and comes back.
+    /// Simulates a loss of power: each unsynced write and change of a name survives or is lost at random.
     public func crash() {
         let survivesInOrder = random.below(2) == 0
         var isCut = false
@@ -435,7 +438,7 @@ public final class SimDisk: Disk {
 
     public func bytes(of path: String) -> [UInt8]? { names[path]?.current }
 
-    /// Puts a file there, synced, or takes it away.
+    /// Gives the file at `path` these bytes, already synced, or removes it if `bytes` is nil.
     public func setBytes(_ bytes: [UInt8]?, of path: String) {
         guard let bytes else {
             names[path] = nil

@@ -6,6 +6,6 @@ public struct SimLog {
 
     public init() {}
 
-    /// Takes what has been entered since the last time.
+    /// Appends the entries that `node` has logged since they were last taken.
     public mutating func drain(_ node: SimNode) { entries += node.takeEntries() }
 }

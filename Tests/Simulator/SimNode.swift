@@ -63,7 +63,7 @@ public final class SimNode {
     public let replica: Replica
     public let node: Node
     public var executor: Executor<PlainLending>
-    /// Where it is set, every COPY, RENAME and STORE runs in parts. It is called before the last step.
+    /// If set, every COPY, RENAME and STORE runs in parts, and this closure is called before the last step of each.
     public var afterParts: ((inout Executor<PlainLending>) -> Void)?
     /// The time that the node's monotonic clock shows to a command.
     public var steadyMilliseconds: Int64 = 0
@@ -275,7 +275,7 @@ public final class SimNode {
 
     // MARK: frames
 
-    /// Notes what has been written to the backlog since the last time.
+    /// Reads the backlog's new entries, and records the node's own frames in `sent`.
     public func drainBacklog() {
         guard node.backlog.log == nil else { return drainLog() }
         while let (frames, next) = readFrames(at: readPosition) {

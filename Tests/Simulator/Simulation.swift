@@ -47,7 +47,7 @@ public struct Simulation {
     }
 
     struct Link {
-        /// Everything before this index of the origin's frames has been applied.
+        /// The index of the origin's first frame that the receiver has not applied.
         var next = 0
         var nextBeat = 0
         var percent: Int
@@ -57,7 +57,7 @@ public struct Simulation {
     struct Watch {
         let key: [UInt8]
         let seen: KeyView
-        /// How many frames of each origin the node had.
+        /// By origin, the number of frames of the key's partition that the node had at the WATCH.
         var since: [Int]
         /// Whether a command of the node's own client has named the key. Even a write that leaves no frame fails the
         /// EXEC, such as a SET of a missing key with a deadline in the past.
@@ -169,7 +169,7 @@ public struct Simulation {
 
     func setClock(_ node: Int) { nodes[node].setClock(now + skew[node]) }
 
-    /// Something goes wrong somewhere.
+    /// Injects one random fault, such as a cut link or a step of a clock, if the plan allows faults.
     private mutating func disturb() {
         guard plan.networkFails else { return }
         let origin = random.below(memberCount)
@@ -202,7 +202,8 @@ public struct Simulation {
         deliver(from: origin, to: node, ahead: ahead)
     }
 
-    /// Offers a node a frame of an origin. Returns whether it was applied.
+    /// Offers `node` the next frame of `origin`, or the one `ahead` places after it. Returns whether the frame was
+    /// applied.
     @discardableResult
     mutating func deliver(from origin: Int, to node: Int, ahead: Int = 0) -> Bool {
         guard origin != node else { return false }
@@ -262,7 +263,7 @@ public struct Simulation {
         }
     }
 
-    /// Delivers something once more: nothing may change.
+    /// Delivers a frame that `node` has already applied, and checks that its keys do not change.
     private mutating func repeatFrame(from origin: Int, to node: Int) {
         guard origin != node, links[origin][node].next > 0 else { return }
         setClock(node)
@@ -308,7 +309,7 @@ public struct Simulation {
         compareAll("after expiry")
     }
 
-    /// Heartbeats until everything is stable.
+    /// Exchanges heartbeats until all writes are stable, and lets the nodes settle them.
     mutating func settleAll() {
         for _ in 0..<3 {
             now += 25
@@ -320,7 +321,8 @@ public struct Simulation {
         }
         let sent = nodes.map(\.sent.count)
         for node in nodes.indices { maintain(node) }
-        // A sweep has removed a type that an expired value had hidden.
+        // Repeats if settling has written frames, as it does when a sweep removes a type that an expired value had
+        // hidden.
         if nodes.map(\.sent.count) != sent { settleAll() }
     }
 }

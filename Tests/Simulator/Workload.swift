@@ -12,9 +12,9 @@ public enum CollectionTypes: Sendable, CaseIterable {
 }
 
 struct Workload {
-    /// Two partitions; any command goes to any of these.
+    /// The keys of the random commands, in two partitions. One key can get commands of different types.
     static let keys = ["{a}c", "{a}d", "{a}s", "{a}h", "{a}m", "{b}c", "{b}m"].map { Array($0.utf8) }
-    /// Only ever written together, by MULTI: a reader that sees one sees the other.
+    /// Two keys that are only ever written together, by MULTI, so a reader must always see them equal.
     static let pair = ["{a}p1", "{a}p2"].map { Array($0.utf8) }
     static let partitions = [Slots.partition("{a}"), Slots.partition("{b}")]
 

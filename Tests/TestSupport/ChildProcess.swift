@@ -45,10 +45,11 @@ public final class ChildProcess: Sendable {
     public var isRunning: Bool { exitStatus == nil }
 
     public func signal(_ number: Int32) {
-        // A pid that was reaped may belong to another process by now.
+        // Sends no signal after the exit, because a reaped pid may belong to another process by now.
         guard isRunning else { return }
         kill(identifier, number)
-        // Threads that are running may answer until the whole process has stopped.
+        // After SIGSTOP, waits until the whole process has stopped, because its running threads may still answer until
+        // then.
         var event = siginfo_t()
         if number == SIGSTOP { waitid(P_PID, id_t(identifier), &event, WSTOPPED | WEXITED | WNOWAIT) }
     }

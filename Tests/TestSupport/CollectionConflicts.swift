@@ -107,7 +107,7 @@ extension Conflict {
             shows: ["SCARD k": "2"]),
     ]
 
-    /// The numbered rows on keys that are exported and freed in slices.
+    /// The numbered rows once more, with 520 extra elements in the key, so that it is exported and freed in slices.
     private static let large =
         padded(hashes, "HSET k") { "p\($0) v" } + padded(sets, "SADD k") { "p\($0)" }
         + padded(sortedSets, "ZADD k") { "9 p\($0)" } + padded(lists, "RPUSH k") { "p\($0)" }

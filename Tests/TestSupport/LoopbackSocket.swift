@@ -2,7 +2,7 @@
 import Glibc
 
 public struct LoopbackSocket: Sendable {
-    /// The caller's to close.
+    /// The socket's descriptor, which the caller must close.
     public let descriptor: Int32
     public let port: Int
 

@@ -26,7 +26,7 @@ public final class PortForwarder: Sendable {
     /// Stops accepting; connections continue until one of their ends closes.
     deinit { shutdown(listener, Int32(SHUT_RDWR)) }
 
-    /// How many have come so far.
+    /// The number of connections that have been accepted so far.
     public var connectionCount: Int { connections.load(ordering: .relaxed) }
 
     private static func join(_ accepted: Int32, to destination: Int) {

@@ -3,7 +3,7 @@ import A2Base
 import Foundation
 
 public enum ProbeList {
-    /// Sorted. A name that is used twice is listed twice.
+    /// The names of all probes in Sources, sorted. A name that is used twice is listed twice.
     public static func all() -> [String] {
         let root = TestEnvironment.packageRoot + "/Sources/"
         let paths = FileManager.default.subpaths(atPath: root) ?? []
@@ -12,7 +12,7 @@ public enum ProbeList {
         }.sorted()
     }
 
-    /// Empty in a release build, which has no probes.
+    /// The probes that this process has reached. Empty in a release build, which has no probes.
     public static var reached: Set<String> {
         #if DEBUG
             Probes.reached
@@ -21,7 +21,8 @@ public enum ProbeList {
         #endif
     }
 
-    /// Leaves out those that earlier runs have noted in the file A2_REACHED_PROBES. Empty in a release build.
+    /// The probes that neither this process nor an earlier run has reached, sorted. Earlier runs note theirs in the
+    /// file A2_REACHED_PROBES. Empty in a release build.
     public static func unreached() -> [String] {
         #if DEBUG
             let noted = TestEnvironment.variable("A2_REACHED_PROBES").flatMap(FileManager.default.contents) ?? Data()

@@ -14,7 +14,7 @@ public final class PseudoTerminal {
         _ program: String, _ arguments: [String], columns: Int = 80, rows: Int = 24, environment: [String: String] = [:]
     ) throws {
         master = open("/dev/ptmx", O_RDWR | O_NOCTTY | O_CLOEXEC)
-        // TIOCSPTLCK and TIOCGPTN, whose names the importer does not take.
+        // The two numbers are TIOCSPTLCK and TIOCGPTN, whose names Swift does not import.
         var locked: Int32 = 0
         var number: UInt32 = 0
         guard master >= 0, ioctl(master, 0x4004_5431, &locked) == 0, ioctl(master, 0x8004_5430, &number) == 0 else {
@@ -122,7 +122,7 @@ public final class PseudoTerminal {
         return text.split(separator: ")").last?.hasPrefix(" T") ?? false
     }
 
-    /// The exit status, or 128 and the signal; nil while it runs.
+    /// The exit status, or 128 plus the number of the signal that ended the process; nil while it runs.
     public var exitStatus: Int32? {
         if let status { return status }
         var raw: Int32 = 0
@@ -141,7 +141,7 @@ public final class PseudoTerminal {
         return nil
     }
 
-    /// Whether lines are edited by the system again and shown as they are typed.
+    /// Whether the terminal is in canonical mode with echo, as it is before a program takes it over.
     public var isCooked: Bool {
         var state = termios()
         tcgetattr(master, &state)

@@ -126,7 +126,8 @@ public final class RESPClient {
         if sentCount < outgoing.count { try writeAvailable() }
     }
 
-    /// Writes without reading any replies, until the kernel accepts no more. Returns the number of bytes written.
+    /// Makes one attempt to send `bytes`, without reading any replies. Returns the number that the kernel has accepted,
+    /// or -1 on an error or a full socket.
     public func sendWithoutReading(raw bytes: [UInt8]) -> Int {
         bytes.withUnsafeBytes { Glibc.send(descriptor, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL)) }
     }
@@ -199,7 +200,8 @@ public final class RESPClient {
 
     // MARK: The socket
 
-    /// Waits until the socket can do something and does it.
+    /// Waits until the socket is readable, or writable if there is output, and then reads or writes once. Throws once
+    /// the deadline has passed.
     private func turn(_ deadline: Deadline) throws {
         if deadline.hasPassed { throw Failure.timedOut(seconds: timeoutSeconds) }
         let wantsWrite = sentCount < outgoing.count

@@ -9,7 +9,8 @@ public enum Search {
 
     static let variables = ["A2_SEED", "A2_RUNS", "A2_SECONDS"]
 
-    /// For a script that does its own search. Other child processes do not inherit the variables.
+    /// The variables of the search, to be passed to a script that does its own. Child processes do not inherit them
+    /// otherwise.
     public static var environment: [String: String] {
         variables.reduce(into: [:]) { $0[$1] = TestEnvironment.variable($1) }
     }
@@ -23,7 +24,8 @@ public enum Search {
     /// The first seed of a fuzzer. `.ci/nightly` finds the fuzzers by their calls of this function.
     public static func fuzzerSeed(default usual: UInt64 = 1) -> UInt64 { seed ?? usual }
 
-    /// A mistyped seed must not look like a replay that has passed.
+    /// Reads the variable as a number; nil if it is unset. Traps on invalid text, because a mistyped seed must not look
+    /// like a replay that has passed.
     private static func number<Number: LosslessStringConvertible>(_ name: String) -> Number? {
         guard let text = TestEnvironment.variable(name) else { return nil }
         guard let number = Number(text) else { preconditionFailure("\(name)=\(text) is invalid: give a number") }

@@ -39,7 +39,7 @@ extension ServerProcess {
         return try start(.a2, options)
     }
 
-    /// Lines of the log that say this.
+    /// The lines of the log that contain `text`.
     public func lines(_ text: String) -> [Substring] { log.split(separator: "\n").filter { $0.contains(text) } }
 
     public func waitForLog(_ text: String, count: Int = 1) throws {
@@ -47,7 +47,8 @@ extension ServerProcess {
         guard isThere, lines(text).count >= count else { throw TestSupportError("no '\(text)' in the log:\n\(log)") }
     }
 
-    /// A node that was given a peer listens at once, but answers LOADING until it has joined, even to PING.
+    /// Waits until A2.READY succeeds. A node that was given a peer listens at once, but answers LOADING until it has
+    /// joined, even to PING.
     public func waitUntilReady() throws {
         let isReady = try poll(forSeconds: 40) { try connect().call("A2.READY") == .ok }
         guard isReady else { throw TestSupportError("the node is not ready:\n\(log)") }

@@ -11,7 +11,8 @@ public final class ServerProcess {
     /// What `start` waits for.
     public enum Readiness: Sendable {
         case answersPing
-        /// Opens no connection, so the server's statistics show only the test's own clients.
+        /// Waits for the log line "serving". This opens no connection, so the server's statistics show only the test's
+        /// own clients.
         case logsServing
         case spawned
     }
@@ -20,9 +21,9 @@ public final class ServerProcess {
         /// Settings both servers know, as `--name value`.
         public var settings: [(name: String, value: String)]
         public var password: String?
-        /// Nil leaves the number to a2.
+        /// The number of event loops of an a2 server; nil leaves the choice to a2.
         public var threads: Int?
-        /// Bound besides 127.0.0.1, for what only a remote client sees.
+        /// An address to bind besides 127.0.0.1, to test behaviour that only a remote client sees.
         public var bindAddress: String?
         /// These come last on the command line, so they override all other options.
         public var arguments: [String] = []
@@ -134,7 +135,8 @@ public final class ServerProcess {
     /// Sends SIGTERM, and SIGKILL if the server does not exit.
     public func stop() { if end(SIGTERM) == nil { end(SIGKILL) } }
 
-    /// Returns nil if the server outlives the signal.
+    /// Sends the signal and waits for the exit. Returns nil if the server still runs after 10 seconds, or 20 with a
+    /// data directory.
     @discardableResult
     public func end(_ signal: Int32 = SIGTERM) -> ChildProcess.Exit? {
         process.signal(signal)

@@ -7,7 +7,8 @@ private let addCloseFrom = dlsym(nil, "posix_spawn_file_actions_addclosefrom_np"
     unsafeBitCast($0, to: (@convention(c) (UnsafeMutablePointer<posix_spawn_file_actions_t>, Int32) -> Int32).self)
 }
 
-/// `files` says what the program finds open; `environment` is added to the runner's own.
+/// Starts the program, and returns its pid. `files` adds the actions that open the program's descriptors, and
+/// `environment` is added to the runner's own.
 func spawn(
     _ program: String, _ arguments: [String], environment: [String: String], isSessionLeader: Bool = false,
     files: (inout posix_spawn_file_actions_t) -> Void
@@ -30,11 +31,11 @@ func spawn(
     sigfillset(&all)
     posix_spawnattr_setsigmask(&attributes, &none)
     posix_spawnattr_setsigdefault(&attributes, &all)
-    // POSIX_SPAWN_SETSID, whose name the importer does not take.
+    // 0x80 is POSIX_SPAWN_SETSID, whose name Swift does not import.
     let newSession: Int32 = isSessionLeader ? 0x80 : 0
     posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | newSession))
     var merged = ProcessInfo.processInfo.environment
-    // The server would warn of an unknown variable.
+    // Removes the test runner's own variables, because the server would warn that it does not know them.
     let own = [
         "A2_TESTS", "A2_BUILD", "A2_MUTATIONS", "A2_TEST_TIMES", "A2_SKIPPED_TESTS", "A2_REACHED_PROBES", "A2_BINARY",
     ]

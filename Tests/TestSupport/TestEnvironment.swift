@@ -20,7 +20,7 @@ public enum TestEnvironment {
     /// `.ci/nightly`.
     public static var runsMutations: Bool { variable("A2_MUTATIONS") != nil }
 
-    /// A plain `swift test`. Package.swift reads the same variable.
+    /// Whether this is a plain `swift test`, without A2_TESTS. Package.swift reads the same variable.
     static var isShortSuite: Bool { variable("A2_TESTS") == nil }
 
     /// `A2_SUBJECT=redis` points every end-to-end test at a second redis-server: the check of the tests themselves.
@@ -70,7 +70,7 @@ public struct TestSupportError: Error, CustomStringConvertible {
     public init(_ description: String) { self.description = description }
 }
 
-/// A folder that goes away with its owner.
+/// A temporary folder, which is removed with its contents when this object is released.
 public final class TemporaryDirectory: Sendable {
     public let path: String
 

@@ -92,7 +92,8 @@ public struct ClockGuard: Sendable {
     /// Call when the peer is no longer a member. Until then its last sample stays valid: both clocks advance equally.
     public mutating func forget(_ replica: Replica) { samples.removeAll { $0.replica == replica } }
 
-    /// `leaseUnixMilliseconds`: how far ahead stamps are reserved or clocks of partitions have already been driven.
+    /// Judges whether this node may stamp writes now. `leaseUnixMilliseconds` is the time up to which stamps are
+    /// reserved, or to which a partition's clock has already advanced; with nil, only the wall clock is judged.
     public mutating func verdict(leaseUnixMilliseconds: Int64? = nil, _ now: Moment) -> ClockVerdict {
         let verdict = judge(leaseUnixMilliseconds, now)
         if verdict == .trusted, let lead = lead(of: Self.offset(now), heardAfter: nil) {
@@ -161,7 +162,8 @@ public struct ClockGuard: Sendable {
         samples.isEmpty ? nil : samples.map(\.offsetMilliseconds).sorted()[(samples.count - 1) / 2]
     }
 
-    /// The local clock's lead over the median of the peers; the upper median for an even count.
+    /// How far a clock with this `offset` from the monotonic clock is ahead of the peers' median (the upper median for
+    /// an even count). `heardAfter` leaves out samples from before that monotonic time. Nil if no sample remains.
     private func lead(of offset: Int64, heardAfter: Int64?) -> Int64? {
         let counted = samples.filter { sample in
             heardAfter.map { sample.heardMonotonicMilliseconds >= $0 } ?? true

@@ -31,7 +31,8 @@ public struct ClusterFormation: Sendable {
 
     private struct Contact {
         var answer: Introduction?
-        /// The steps at which the pending poll and the last completed one were sent.
+        /// The value of `step` when the latest poll was sent. `confirmedStep` is its value when the last answered poll
+        /// was sent, or when a poll last failed.
         var askedStep: UInt64 = 0
         var confirmedStep: UInt64 = 0
     }
@@ -40,7 +41,7 @@ public struct ClusterFormation: Sendable {
     public private(set) var ticket: UInt64
     /// The nodes that this node polls, without itself.
     public private(set) var addresses: [PeerAddress] = []
-    /// The node has founded its cluster in this run, or has joined it.
+    /// This node has founded its cluster in this run. `hasJoined` says that it has joined one in this run.
     public private(set) var hasFounded = false
     public private(set) var hasJoined = false
     /// For mutation tests: see `ReplicatorFaults`.
@@ -51,12 +52,14 @@ public struct ClusterFormation: Sendable {
     private let name: String
     private let givenNodeID: UInt8?
     private var directPeers: [PeerAddress] = []
-    /// Looked up, never iterated.
+    /// The state of polling each address. It is only looked up, never iterated, so that hash order cannot affect a
+    /// decision.
     private var contacts: [PeerAddress: Contact] = [:]
-    /// A logical clock that orders questions and changes.
+    /// A logical clock that orders polls relative to changes in the answers, so that a decision uses only polls sent
+    /// after the last change.
     private var step: UInt64 = 0
     private var changedStep: UInt64 = 0
-    /// The step of A2.INIT.
+    /// The value of `step` when the operator ran A2.INIT; nil if none is pending.
     private var forcedStep: UInt64?
 
     public init(_ phase: Phase, _ settings: ReplicationSettings, ticket: UInt64) {
@@ -136,7 +139,7 @@ public struct ClusterFormation: Sendable {
         return introduction
     }
 
-    /// `answer` is nil where the attempt has failed.
+    /// Records the result of polling `address`. `answer` is nil if the poll has failed.
     public mutating func note(_ answer: Introduction?, from address: PeerAddress) {
         var contact = contacts[address] ?? Contact()
         let isNews = contact.answer != answer
@@ -147,7 +150,8 @@ public struct ClusterFormation: Sendable {
         if isNews { noteChange() }
     }
 
-    /// Returns whether the dialling node's state differs from its last answer.
+    /// Handles the introduction of a node that has dialled this one. If the node is new, or its ticket or phase differs
+    /// from its last answer, adds it to the polled peers and returns true.
     public mutating func noteDialler(_ theirs: Introduction) -> Bool {
         let address = theirs.identity.address
         if theirs.ticket == ticket { return false }
@@ -207,7 +211,7 @@ public struct ClusterFormation: Sendable {
         return choice
     }
 
-    /// Nil while the node must keep waiting.
+    /// Decides whether to found a cluster or to join one. Returns nil while the node must keep waiting.
     public mutating func decide() -> Decision? {
         if let sponsor, let id = sponsor.clusterID {
             forcedStep = nil

@@ -39,7 +39,7 @@ public enum PeerCondition: UInt8, Sendable, CaseIterable {
     }
 }
 
-/// Why a node leaves its work to its peers.
+/// Why a node declares itself stalled, so that its peers take over its work.
 public enum StallCause: Sendable { case stuckDisk, packetLoss }
 
 public enum DetectorEvent: Equatable, Sendable {
@@ -187,7 +187,8 @@ public struct FailureDetector: Sendable {
     public var isDiskLate: Bool { disk.isLate }
     public var isDiskStuck: Bool { disk.isStuck }
 
-    /// Whether the peer is stalled, and has not resumed its work either.
+    /// Whether the peer counts as stalled and is still making no progress. False for a peer that works again, but whose
+    /// probation has not ended.
     public func isStuck(_ replica: Replica, _ now: Moment) -> Bool {
         index(of: replica).map { peers[$0].condition == .stalled && peers[$0].isStuck(now.monotonicMilliseconds) }
             ?? false

@@ -9,7 +9,7 @@ import A2PeerWire
 /// The member's side: its promises. They are persisted before they are sent to the joiner.
 public struct NodeIDAssignment: Sendable {
     public private(set) var promises: [NodeIDHolder]
-    /// The nodes that a strong keyspace lists.
+    /// The ids of the nodes that vote in some strong keyspace. They stay in use even if the node has departed.
     public var voters: Set<UInt8> = []
 
     public init(promises: [NodeIDHolder] = []) { self.promises = promises }
@@ -29,13 +29,14 @@ public struct NodeIDAssignment: Sendable {
         return (held + promises).filter { seen.insert($0.nodeID).inserted }.sorted { $0.nodeID < $1.nodeID }
     }
 
-    /// Call when a node has joined. Returns whether it had a promise.
+    /// Removes the promise of this id, and returns whether there was one. Call when its node has joined.
     public mutating func fulfil(_ nodeID: UInt8) -> Bool {
         defer { promises.removeAll { $0.nodeID == nodeID } }
         return promises.contains { $0.nodeID == nodeID }
     }
 
-    /// Returns whether the promise is new.
+    /// Promises the id to the node called `name`. Returns false, and changes nothing, if the id is already in use or
+    /// promised.
     public mutating func promise(_ nodeID: UInt8, to name: String, _ table: MemberTable) -> Bool {
         let holders = holders(table)
         if holders.contains(where: { $0.nodeID == nodeID }) { return false }
@@ -47,7 +48,7 @@ public struct NodeIDAssignment: Sendable {
 /// The joiner's side: the next step that follows from the latest answers.
 public enum NodeIDChoice: Equatable, Sendable {
     case granted(UInt8)
-    /// `members` have not promised it yet, and are the next to be asked.
+    /// The joiner wants this id. `members` have not promised it yet, and are the next to be asked.
     case asking(UInt8, members: [NodeIDHolder])
     case exhausted
 

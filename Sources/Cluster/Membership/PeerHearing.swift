@@ -132,7 +132,7 @@ struct PeerHearing: Sendable {
         condition = present - suspectedAt > timing.deadMilliseconds ? .dead : .suspect
     }
 
-    /// The previously reported condition, if it has changed since.
+    /// If the condition has changed since the last call, returns the former condition; otherwise nil.
     mutating func takeChange() -> PeerCondition? {
         guard condition != reported else { return nil }
         defer { reported = condition }

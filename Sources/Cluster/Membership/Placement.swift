@@ -21,7 +21,8 @@ public struct Placement: Equatable, Sendable {
 
     /// Ascending by node id.
     public let members: [Member]
-    /// The planned holders of each partition, without substitutes. It is at most the number of nodes with weight.
+    /// The number of planned holders of each partition, without substitutes. It is at most the number of nodes with
+    /// weight.
     public let copies: Int
     /// The member that follows a Redis server. It applies one stream to all keys, so meanwhile it holds every partition
     /// beside the usual holders, and is the home of all.
@@ -60,7 +61,8 @@ public struct Placement: Equatable, Sendable {
         return members
     }
 
-    /// The home comes first and the substitutes last. A dead holder stays planned, since it may return with its data.
+    /// The node ids of the partition's planned holders: the home first and the substitutes last. A dead holder stays
+    /// planned, since it may return with its data.
     public func holders(of partition: Int) -> [UInt8] { planned[partition] }
 
     public func substitutes(of partition: Int) -> [UInt8] {
@@ -117,7 +119,7 @@ private struct Planner {
 
     private let candidates: [Candidate]
     private let copies: Int
-    /// Indices into `candidates`, for each partition.
+    /// For each partition, its holders as indices into `candidates`.
     private(set) var holders = [[Int]](repeating: [], count: Slots.partitionCount)
 
     init(_ candidates: [Candidate], copies: Int) {

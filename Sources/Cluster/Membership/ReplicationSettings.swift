@@ -9,8 +9,8 @@ public struct ReplicationSettings: Sendable {
     public var name: String
     public var region: String
     public var cluster: String
-    /// Identifies this life of the node's data. It is created with the data directory, or at each start of an ephemeral
-    /// node.
+    /// Identifies the node's data, so that peers notice when it was lost. It is created with the data directory, or at
+    /// each start of an ephemeral node.
     public var incarnation: UInt128
     /// Where peers reach this node.
     public var advertise: PeerAddress
@@ -20,7 +20,7 @@ public struct ReplicationSettings: Sendable {
     /// Dialled at startup; the rest of the cluster is learned from them.
     public var seeds: [PeerAddress]
     public var demandsEncryption = false
-    /// Applies to the links to other regions.
+    /// Whether the links to other regions are compressed.
     public var compressesLinks = true
     public var trust: LinkTrust
 
@@ -92,14 +92,15 @@ public struct ReplicationTiming: Equatable, Sendable {
 public struct ReplicationBounds: Equatable, Sendable {
     /// Unsent bytes of one link. A slower peer falls out of the backlog and must catch up.
     public var linkOutputBytesMax = 16 * 1024 * 1024
-    /// How much of a partition's state is written at a time.
+    /// The size limit of one message of a state transfer.
     public var stateMessageBytesMax = workLimit(256 * 1024, small: 512)
     /// The minimum number of frames for a lane of a parallel merge. Fewer are not worth waking a thread for.
     public var framesPerLaneMin = workLimit(48, small: 2)
     /// A frame of at least this size is staged in slices. A smaller one is merged in one step of a few milliseconds at
     /// most.
     public var stagedFrameBytesMin = workLimit(32 * 1024, small: 256)
-    /// Once a peer's flushes have removed this much in one turn, the next ones wait for a later turn.
+    /// Once the flush commands (FLUSHDB, FLUSHALL) received from peers have removed this many bytes in one turn,
+    /// further ones wait for a later turn.
     public var flushedBytesPerTurnMax = workLimit(8 << 20, small: 512)
 
     public init() {}

@@ -24,7 +24,7 @@ public struct Seniority: Sendable {
         case decided
     }
 
-    /// 0 while the node is not ready.
+    /// The Unix time since which the node counts as ready; 0 while it is not ready.
     public private(set) var readyUnixMilliseconds: UInt64 = 0
     private var episode = Episode.none
 
@@ -32,7 +32,8 @@ public struct Seniority: Sendable {
 
     public init() {}
 
-    /// `clientBytes` counts the node's input from clients.
+    /// Updates the ready time. `clientBytes` is the running total of input from clients; in an even split, its growth
+    /// shows that clients still reach this node.
     public mutating func update(isReady: Bool, side: Side, clientBytes: UInt64, _ now: Moment) {
         var startsAgain = readyUnixMilliseconds == 0
         switch (side, episode) {
@@ -55,7 +56,8 @@ public struct Seniority: Sendable {
         }
     }
 
-    /// A slow clock must not make a newcomer older than a node that was ready before it.
+    /// Raises this node's ready time above `other`, a peer's ready time, so that a slow clock cannot make a newcomer
+    /// older than a node that was ready before it.
     public mutating func rank(after other: UInt64) {
         if readyUnixMilliseconds != 0, other < .max { readyUnixMilliseconds = max(readyUnixMilliseconds, other + 1) }
     }

@@ -17,14 +17,16 @@ public struct Shareholder: Sendable {
 
     public let node: UInt8
     public let presence: Presence
-    /// Merged over the rows of its current directory, or over all rows for a departed node.
+    /// The node's quota state, merged over the rows of its current data directory, or over all rows for a departed
+    /// node.
     public private(set) var record = MemberShares()
     /// The node had another data directory before, and has not recorded that loss yet.
     public let hasUnnotedLoss: Bool
     /// The node left by A2.LEAVE, and its share never had unrecorded spending.
     public let hasLeftInOrder: Bool
 
-    /// `rows` must not be empty. `incarnation` is set if the rows are the calling process' own.
+    /// `rows` are the rows of one node id, and must not be empty. `incarnation` is the calling process's own if that is
+    /// its node id, and nil otherwise.
     public init(_ rows: [MemberEntry], incarnation: UInt128?) {
         let present = rows.last { !$0.status.isGone && $0.incarnation == (incarnation ?? $0.incarnation) }
         let own = rows.filter { Incarnation.isOfOneDirectory($0.incarnation, present?.incarnation ?? $0.incarnation) }

@@ -13,7 +13,8 @@ import A2NodeState
 final class CacheInvalidations {
     private struct Subscriber {
         let sender: LinkEnd
-        /// See `TrackingTable.generation`.
+        /// The subscribing node's `TrackingTable.generation`, which only rises, and is odd while any of its clients
+        /// tracks.
         var generation: UInt64
         var hasMissedWrites = false
 
@@ -37,7 +38,7 @@ final class CacheInvalidations {
         }
     }
 
-    /// Nil stands for all links.
+    /// Removes the subscription of the node on this link. Nil removes all subscriptions.
     func forget(_ sender: LinkEnd?) { subscribers.removeAll { sender == nil || $0.sender == sender } }
 
     func takeMessages() -> [AddressedMessage] {
@@ -60,7 +61,7 @@ final class CacheInvalidations {
         }
     }
 
-    /// Notifies the receiver's clients.
+    /// Passes a received message of invalidations to this node's tracking clients.
     static func deliver(_ bytes: ByteView, on node: Node) {
         var reader = ByteReader(bytes.dropFirst(1))
         if reader.byte() == 1 { node.listeners.tracking.invalidateStrongKeys(node) }
@@ -73,7 +74,8 @@ final class CacheInvalidations {
     }
 }
 
-/// A node's side: it repeats its subscription to each new owner, and ends it after its last tracking client.
+/// The subscribing node's side: it repeats its subscription to each new owner, and ends it when its last tracking
+/// client is gone.
 struct CacheSubscriptions {
     private var announcedGeneration: UInt64 = 0
     private var routes: [KeyspaceID: VoterRoute] = [:]
@@ -97,7 +99,8 @@ struct CacheSubscriptions {
         return resubscriptions(to: [id], node)
     }
 
-    /// For the loop that is in charge.
+    /// Trims the tracked strong keys, and returns the messages that end the subscriptions once the last tracking client
+    /// is gone. Call only on the loop that sends the subscriptions.
     mutating func tick(_ node: Node) -> [AddressedMessage] {
         let generation = node.listeners.tracking.generation
         if generation == 0 { return [] }

@@ -28,7 +28,7 @@ public final class CatalogKeeper {
         var position: UInt64 = 0
         var search: PrefixSearch?
         var applicant: Applicant?
-        /// The protocol has been notified of this stage.
+        /// The consensus input for this stage has been sent.
         var isPosted = false
         var hasWarned = false
         var isRecovering = false
@@ -54,7 +54,7 @@ public final class CatalogKeeper {
     private var drops: [(ticket: UInt64, ids: [KeyspaceID], reply: String)] = []
     private var recoveries: [(ticket: UInt64, old: KeyspaceCatalog.Entry, new: KeyspaceID)] = []
     private var edits: [Transaction] = []
-    /// The keyspaces that the protocol has opened, and the changes that wait for their keyspace to open, as they do
+    /// The keyspaces that the protocol has opened. `changes` wait for their keyspace to be among these, as happens
     /// right after a CREATE.
     private var routed: Set<KeyspaceID> = []
     private var changes: [(id: KeyspaceID, input: ConsensusInput, untilMilliseconds: Int64)] = []
@@ -71,7 +71,7 @@ public final class CatalogKeeper {
         now >= nextStepMilliseconds || node.cluster.keyspaces.generation != seenGeneration
     }
 
-    /// Call after each step.
+    /// Removes and returns the replies to finished requests. Call after each step.
     public func takeAnswers() -> [Answer] { exchange(&answers, with: []) }
 
     public func submit(_ request: KeyspaceRequest, ticket: UInt64, now: Int64) {
@@ -142,8 +142,9 @@ public final class CatalogKeeper {
         }
     }
 
-    /// `adoptedGeneration`: no loop runs a command that it admitted under an earlier map. `mayWrite`: the loop may
-    /// write now.
+    /// Does the work that is due for the catalog's entries. `adoptedGeneration` is the catalog generation that all
+    /// loops have adopted: none runs a command that it admitted under an earlier one. `mayWrite` says whether this loop
+    /// may write now.
     public func step(
         _ executor: inout Executor<some PartitionLocking>, adoptedGeneration: UInt64, mayWrite: Bool, now: Int64
     ) {
@@ -206,7 +207,8 @@ public final class CatalogKeeper {
         }
     }
 
-    /// Whether the catalog is on the disk as it was when the entry reached this stage.
+    /// Moves the entry to `stage`, and returns whether the log is durable up to where it was when the entry reached
+    /// that stage. If not, sets `wantsSync`.
     private func isDurable(_ progress: Progress, at stage: Progress.Stage) -> Bool {
         if progress.stage != stage {
             progress.stage = stage

@@ -25,7 +25,8 @@ final class HostedKeyspace {
     private var requests: [QueuedRequest] = []
     /// Reads that any committed state may answer, if it is recent enough.
     private var staleReads: [QueuedRequest] = []
-    /// Requests that wait for a library to be replicated to this node, or for the index of names.
+    /// Requests that wait for a function library to be replicated to this node, or for the ordered index of key names
+    /// to be built.
     private var parked: [QueuedRequest] = []
     /// Requests that wait for the end of a conversion.
     private var held: [QueuedRequest] = []
@@ -44,7 +45,8 @@ final class HostedKeyspace {
 
     private static let tickMilliseconds: Int64 = 100
     private static let idleTickMilliseconds: Int64 = 5000
-    /// The index of names is built in slices if there are more keys.
+    /// A keyspace with more keys than this builds its ordered index of key names in slices, while the requests that
+    /// need it wait.
     private static let indexedAtOnceMax = 2000
     /// The longest that a stale read or a parked request waits here. An origin repeats a stale read sooner than this.
     private static let parkedMillisecondsMax: Int64 = 2000
@@ -75,7 +77,7 @@ final class HostedKeyspace {
 
     private var peerClocks: PeerClocks? { runner.clocks.requiring(voterNodes.count / 2 + 1) }
 
-    /// The log's time has reached at least this.
+    /// A lower bound on the log's time at the monotonic time `steady`.
     private func timeMilliseconds(at steady: Int64) -> Int64 {
         max(state.timeMilliseconds, reached.map { $0.timeMilliseconds + steady - $0.steadyMilliseconds } ?? 0)
     }
@@ -123,7 +125,8 @@ final class HostedKeyspace {
         }
     }
 
-    /// A request for the owner is dropped elsewhere: its origin repeats it when it learns of the next owner.
+    /// Queues a request, or cancels a queued one. If this node is not the owner, it drops all but stale reads; the
+    /// sender repeats a request when it learns of the next owner.
     func receive(_ queued: QueuedRequest) {
         noteActivity(at: queued.arrivalMilliseconds)
         let request = queued.request
@@ -198,7 +201,7 @@ final class HostedKeyspace {
 
     private var sweeps: Bool { runner.node.memory.sweepsExpired.load(ordering: .relaxed) }
 
-    /// One slice, at the log's time unless a test gives another. Returns whether more is ready.
+    /// Does one slice of background work, at the log's time unless a test gives another. Returns whether more is ready.
     private func maintainAsFollower(atUnixMilliseconds time: Int64? = nil) -> Bool {
         runner.enter(state, scope)
         if let time { runner.context.pointee.nowMilliseconds = time }
@@ -206,7 +209,8 @@ final class HostedKeyspace {
         return state.maintain(runner.context, sweeps: sweeps)
     }
 
-    /// Begins to build the index of names if the request needs it.
+    /// Whether the request must wait for the ordered index of key names, because it scans a range of a large keyspace
+    /// that has none yet. If so, starts building the index.
     private func awaitsIndex(_ queued: QueuedRequest) -> Bool {
         guard state.keyCount > Self.indexedAtOnceMax, !state.partition.pointee.hasOrderedNames,
             runner.scansRange(queued.request)

@@ -196,7 +196,8 @@ struct KeyspaceCreator {
         node.unlinkedMembers.first
     }
 
-    /// Returns the reply once there is one.
+    /// Takes the creation's next step, which may add a wish to `edits`. Returns the client's reply, or nil while the
+    /// creation goes on.
     private mutating func advance(
         _ creation: inout Creation, _ catalog: KeyspaceCatalog, mayWrite: Bool, _ edits: inout [Transaction], now: Int64
     ) -> String? {
@@ -205,7 +206,8 @@ struct KeyspaceCreator {
         let live = catalog.entries.filter(\.isLive)
         let same = live.filter { $0.definition?.isRepeated(by: definition) == true }
         if let open = same.first(where: \.isOpen) {
-            // Wait a moment for the others, so that the client's next command works through any node.
+            // Wait a moment for the other members to hear of the opening, so that the client's next command works
+            // through any node.
             creation.deadlineMilliseconds = min(creation.deadlineMilliseconds, now + 2000)
             guard isLate || open.heardBy.isSuperset(of: open.votes.keys) else { return nil }
             return open.firstVoters?.voters.count == 2

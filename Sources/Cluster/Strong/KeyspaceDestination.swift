@@ -16,13 +16,14 @@ public final class KeyspaceDestination: RemoteDestination {
         var client: RemoteClient?
         /// The pieces of the client's batch that are under way.
         var pieces: [Int] = []
-        /// For each keyspace, the entries in the latest state that the client has seen.
+        /// For each keyspace, the number of entries in the latest state that the client has seen. Its stale reads must
+        /// not see an older state.
         var seenIndexes: [KeyspaceID: Int] = [:]
         /// Keyspaces whose owner may have a watch of the client.
         var watched: [KeyspaceID] = []
         /// No further command of the client may start.
         var isAbandoned = false
-        /// Set instead of `client` for an `OwnerCall`.
+        /// Set instead of `client` for an `OwnerCall`. It gets the owner's answer, or nil if none comes in time.
         var completion: (([UInt8]?) -> Void)?
     }
 
@@ -41,7 +42,8 @@ public final class KeyspaceDestination: RemoteDestination {
     private static let slowMilliseconds: Int64 = 1000
     private static let notStarted = CommandError.fixed("TRYAGAIN the connection was closed before the command started")
 
-    /// `leaseMilliseconds` is later than any time at which an earlier process of this node ran.
+    /// `leaseMilliseconds` must be later than any time at which an earlier process of this node ran. The request
+    /// numbers start from it, so that they keep rising across restarts.
     public init(node: Node, loop: Int, leaseMilliseconds: Int64) {
         self.node = node
         self.loop = loop
@@ -81,7 +83,7 @@ public final class KeyspaceDestination: RemoteDestination {
             switch command.pointee.reach {
             case .drop: request.intent = .close
             case .kill: request.intent = command.pointee.flags.contains(.managesFunctions) ? .killFunction : .killScript
-            // A digest compares copies, so each node asks for its own.
+            // A digest is meant to compare copies, so each node reads its own copy, or the nearest.
             case .digest: mode = .nearest
             default: break
             }
@@ -111,7 +113,7 @@ public final class KeyspaceDestination: RemoteDestination {
         }
     }
 
-    /// `completion` gets nil if no answer comes in time.
+    /// Sends the call to the keyspace's owner. `completion` gets the answer, or nil if none comes in time.
     public func start(_ call: OwnerCall, now: Int64, completion: @escaping ([UInt8]?) -> Void) {
         let slot = occupy(Slot(completion: completion), for: nil)
         var request = StrongRequest(keyspace: call.keyspace, requestSlot: RequestSlot(loop: loop, index: slot))

@@ -44,7 +44,7 @@ struct KeyspaceExports {
 
     init(of partition: UnsafeMutablePointer<Partition>) { self.partition = partition }
 
-    /// An export whose entries get no memory ends.
+    /// Adds a new log entry to every unfinished export. An export that gets no memory for its entries is dropped.
     mutating func note(entry: [UInt8]) {
         if exports.isEmpty { return }
         drop { export in
@@ -52,7 +52,7 @@ struct KeyspaceExports {
             probe("an entry is written during an export")
             export.entries.append(entry)
             export.entryBytes += entry.count
-            // A reply is copied several times on its way to the client.
+            // Reserve five times the size, because a reply is copied several times on its way to the client.
             return (try? export.grant.grow(to: 5 * export.entryBytes)) == nil
         }
     }

@@ -42,7 +42,7 @@ final class KeyspaceOwner {
     /// The answers in this batch that do not need a quorum to confirm the owner.
     private var unconfirmedCount = 0
     private var entryMilliseconds: Int64 = 0
-    /// Requests whose outcomes the next entry frees.
+    /// Requests whose origins have confirmed receiving the outcome. The next entry frees their stored outcomes.
     private var delivered: [RequestID] = []
     private var answerBytes = 0
     /// By request slot key.
@@ -136,13 +136,14 @@ final class KeyspaceOwner {
         if (state.rows[id.slotKey]?.outcome.count ?? 0) > RequestRows.smallOutcomeBytesMax { delivered.append(id) }
     }
 
-    /// Prepares for work that needs no new time.
+    /// Enters the keyspace without advancing the log's time, for work that must not cause a log entry.
     func continueAtLogTime() {
         runner.enter(state, scope)
         runner.context.pointee.audience.events = runner.node.listeners.audience.events.union(originEvents)
     }
 
-    /// Ends the batch. Nil if it has produced nothing.
+    /// Ends the batch and returns its proposal; nil if it has produced nothing. `needsRound` is false for a batch of
+    /// stale reads, whose replies need no quorum to confirm the owner.
     func takeProposal(needsRound: Bool) -> Proposal? {
         collectServed()
         var payload: [UInt8] = []
@@ -190,7 +191,8 @@ final class KeyspaceOwner {
 
     // MARK: Requests
 
-    /// `failure`: answer with this error, unless the request has an outcome already.
+    /// Runs a request and queues its answer. If `failure` is set, answers with that error instead of running it, unless
+    /// the request has an outcome already.
     func handle(_ queued: QueuedRequest, failure: CommandError? = nil) {
         let request = queued.request
         let id = queued.id
@@ -238,7 +240,8 @@ final class KeyspaceOwner {
         if state.conversion.phase == .returned { endWaits(.returned) }
     }
 
-    /// The answer to a retry, or to a request that a later one of its request slot has overtaken.
+    /// The encoded answer to a retry, or to a request that a later one of its request slot has overtaken; nil if there
+    /// is none yet. A retry of a blocked command also makes its link the one that gets the reply.
     private func earlierOutcome(of queued: QueuedRequest) -> [UInt8]? {
         let id = queued.id
         let row = state.rows[queued.id.slotKey]

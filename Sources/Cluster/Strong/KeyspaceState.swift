@@ -22,21 +22,23 @@ public final class KeyspaceState {
     public let partition = UnsafeMutablePointer<Partition>.allocate(capacity: 1)
     /// The time of the last entry. At the owner it may be later, as long as nothing expires in between.
     public internal(set) var timeMilliseconds: Int64 = 0
-    /// See `LogClock`.
+    /// The log's time minus Unix time; see `LogClock`.
     public internal(set) var offsetMilliseconds: Int64 = 0
-    /// The number of entries, not counting the protocol's own.
+    /// The number of log entries applied to this state, not counting the consensus protocol's own (barriers and
+    /// configurations).
     public internal(set) var index = 0
     /// A2.KEYSPACE DROP has written the last entry.
     var isClosed = false
     var conversion = ConversionState()
     var rows = RequestRows()
-    /// Numbers the watches on this copy, which may be served twice under one ballot.
+    /// The counter of WATCH tokens. It is kept here, not in `KeyspaceOwner`, because a node can stop and resume as
+    /// owner under the same ballot, and tokens must not repeat.
     var watchCount = 0
     var exports: KeyspaceExports
     private let node: Node?
     /// Set while a snapshot is being loaded.
     private var loader: StateLoader?
-    /// The memory of the rows and of the index of names, as the node counts it.
+    /// The memory of the request rows and of the index of key names, as last reported to the node's memory budget.
     private var reportedBytes = 0
     private var walk: StateExport?
     private var spiller = Spiller()
@@ -106,7 +108,7 @@ public final class KeyspaceState {
         maySpill = spiller.finish(on: node, downTo: .writer, partitionCount: 1, context) { $1(partition) } != .stuck
     }
 
-    /// One slice of upkeep. Returns whether more is ready.
+    /// Spills one slice of values to the tier if memory is short. Returns whether more can be spilled now.
     private func spillExcess(_ context: UnsafeMutablePointer<ExecutionContext>) -> Bool {
         guard let node, node.memory.hasTier else { return false }
         let partition = partition
@@ -278,7 +280,7 @@ public final class KeyspaceState {
         bytes.appendCounted(rows.encoded)
     }
 
-    /// The first chunk. Entries may be applied between two chunks.
+    /// Begins a snapshot and returns its first chunk. Entries may be applied between two chunks.
     func beginSnapshot() -> RunnerReport {
         cancelSnapshot()
         var bytes = ByteBuffer(capacity: Self.chunkBytes)
@@ -289,7 +291,7 @@ public final class KeyspaceState {
         return .snapshotChunk(bytes.array, isLast: false)
     }
 
-    /// Nil if no walk is under way.
+    /// Returns the snapshot's next chunk; nil if no snapshot is being written.
     func continueSnapshot(bucketsMax: Int) -> RunnerReport? {
         var bytes = ByteBuffer(capacity: Self.chunkBytes)
         partition.pointee.exportOwnStamps()
@@ -305,7 +307,8 @@ public final class KeyspaceState {
         if walk.take() != nil { partition.pointee.causal.endWalk() }
     }
 
-    /// Each chunk is loaded as it arrives, so that the thread serves other keyspaces in between.
+    /// Loads one chunk of a snapshot. Each is loaded as it arrives, so that the thread serves other keyspaces in
+    /// between.
     private func load(_ chunk: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
         var reader = ByteReader(chunk)
         if loader == nil {
@@ -321,7 +324,7 @@ public final class KeyspaceState {
             throw .malformed("the state in a snapshot")
         }
         spillIfPressed(context)
-        // Upkeep does not run while a snapshot is loaded.
+        // Free the replaced values now, because upkeep does not run while a snapshot is loaded.
         while node?.memory.hasTier == true, partition.pointee.freeAbandoned(bucketsMax: .max) {}
     }
 

@@ -8,7 +8,8 @@ import A2Membership
 
 /// The wall clocks of the other reachable members, as in `ConsensusEvent.clocks`.
 public struct PeerClocks: Sendable {
-    /// The lowest median that this many peers have given around a time, minus the monotonic clock.
+    /// The lowest median of the wall clocks that was seen around one monotonic time with `peerCount` peers. It is
+    /// stored as its lead over the monotonic clock.
     private struct Reading {
         let steadyMilliseconds: Int64
         let peerCount: Int
@@ -50,7 +51,8 @@ public struct PeerClocks: Sendable {
 
     var isEmpty: Bool { earliest.isEmpty }
 
-    /// Nil unless there are at least `quorum` clocks, that of this node included.
+    /// These clocks, set to use only readings from at least `quorum` clocks, that of this node included. Nil if there
+    /// are fewer now.
     func requiring(_ quorum: Int) -> PeerClocks? {
         guard earliest.count + 1 >= quorum else { return nil }
         var clocks = self
@@ -87,7 +89,8 @@ struct LogClock {
     private(set) var timeMilliseconds: Int64
     /// The log's time minus Unix time.
     private(set) var offsetMilliseconds: Int64
-    /// The monotonic times of the last reading, of the last small correction, and of the last change of the offset.
+    /// This and the next two are monotonic times: of the last reading, the last small correction, and the last change
+    /// of the offset.
     private var readMilliseconds: Int64
     private var steeredMilliseconds: Int64
     private var steppedMilliseconds: Int64
@@ -101,7 +104,8 @@ struct LogClock {
     /// A majority is believed after this long, when every clock has been read again. One may just have been corrected.
     fileprivate static let confirmationMilliseconds: Int64 = 3000
 
-    /// `timeMilliseconds` is known to have been reached. The wall clocks add the time in which no voter ran.
+    /// Starts at `timeMilliseconds`, which the log is known to have reached, or later if the members' wall clocks
+    /// confirm that, as after a period in which no voter ran. `peers` is nil without a quorum of clocks.
     init(after timeMilliseconds: Int64, offsetMilliseconds: Int64, _ now: Moment, _ peers: PeerClocks?) {
         let wallMilliseconds = peers.map { $0.confirmedUnixMilliseconds(at: now) + offsetMilliseconds }
         self.timeMilliseconds = max(timeMilliseconds, wallMilliseconds ?? 0)
@@ -113,7 +117,8 @@ struct LogClock {
 
     var unixMilliseconds: Int64 { timeMilliseconds - offsetMilliseconds }
 
-    /// `peers` is nil without a quorum of clocks.
+    /// Advances the time with the monotonic clock, and steers it towards the members' median. `peers` is nil without a
+    /// quorum of clocks; there is no steering then.
     mutating func advance(to now: Moment, _ peers: PeerClocks?) {
         let steady = max(now.monotonicMilliseconds, readMilliseconds)
         let elapsed = steady - exchange(&readMilliseconds, with: steady)

@@ -23,7 +23,7 @@ public final class RequestExecutor {
     let frames = FrameBatch()
     public var faults = StrongFaults.injected
     public var clocks = PeerClocks()
-    /// This node's wall clock differs from that of the keyspace in use.
+    /// This node's wall clock differs by more than `LogClock.stepMilliseconds` from the time of the keyspace in use.
     var distrustsClock = false
     /// A voter of the current keyspace whose memory is full; nil if there is none. Writes are refused here, because
     /// that voter could not refuse a committed entry.
@@ -59,7 +59,7 @@ public final class RequestExecutor {
         executor.keyspaces.scope = scope
         executor.longScripts = .inKeyspace(scope.keyspace.id, .script)
         state.setClock(of: context)
-        // The variable keeps the compiler from crashing under ThreadSanitizer.
+        // Copy `audience` into a variable, because using it directly crashes the compiler under ThreadSanitizer.
         let audience = context.pointee.audience
         if audience[.changeFeeds] == scope.feeds.isEmpty { audience[.changeFeeds].toggle() }
         self.state = state
@@ -88,7 +88,8 @@ public final class RequestExecutor {
     /// be cancelled.
     func hasUsedSlice(sinceTicks start: UInt64) -> Bool { ticks &- start > sliceTicks }
 
-    /// Whether one of its commands, outside scripts, needs the index of names.
+    /// Whether one of the request's commands scans a range of keys, and so needs the index of key names. Commands
+    /// inside scripts are not seen.
     func scansRange(_ request: StrongRequest) -> Bool {
         var isFound = false
         request.body.withView { bytes in
@@ -134,8 +135,8 @@ public final class RequestExecutor {
 
     // MARK: Running
 
-    /// `watch` is the token under which the request slot watches keys here. `ballot` is nil for a read of a committed
-    /// state.
+    /// Runs the request's commands. `watch` is the token under which the request slot watches keys here, and is updated
+    /// by WATCH and EXEC. `ballot` is the owner's, or nil for a stale read of a committed state.
     func run(_ request: StrongRequest, _ id: RequestID, watch: inout WatchToken?, ballot: Ballot?) -> Result {
         let session = client.session
         let reply = client.reply
@@ -164,7 +165,8 @@ public final class RequestExecutor {
         return .finished(outcome, kept: .done(replies: replies.view.slice(0, kept.byteCount).array, watch: kept.token))
     }
 
-    /// Returns the length of the replies and the watch after the last item that must not run again.
+    /// Runs the request's items, stopping early if `maySplit` allows. Returns the length of the replies and the watch
+    /// token as they were after the last item that may have written, and so must not run again.
     private func runItems(_ bytes: ByteView, maySplit: Bool, run: inout ItemRun, watch: inout WatchToken?)
         -> (byteCount: Int, token: WatchToken?)
     {
@@ -203,7 +205,8 @@ public final class RequestExecutor {
         return details
     }
 
-    /// Call ten times a second. It also frees the buffers that a large request has grown.
+    /// Publishes the counters, maintains the scripts, and frees the buffers that a large request has grown. Call ten
+    /// times a second.
     public func tick() {
         executor.publishCounters()
         executor.maintainScripts()

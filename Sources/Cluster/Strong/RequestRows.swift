@@ -22,11 +22,11 @@ struct RequestRows {
     private var agedMilliseconds: Int64 = 0
     private var outcomeBytes = 0
 
-    /// Longer than an origin retries.
+    /// How long a row keeps its outcome, in the log's time. This is longer than an origin retries.
     static let keptMilliseconds: Int64 = 60_000
-    /// The origin of a larger outcome reports its delivery, which frees it.
+    /// An outcome larger than this is freed early: its origin acknowledges having received it.
     static let smallOutcomeBytesMax = 1024
-    /// A slot of the dictionary and the header of an array.
+    /// The memory overhead of a row: a slot of the dictionary and the header of an array.
     private static let bytesPerRow = 96
 
     var footprintBytes: Int { outcomeBytes + rows.count * Self.bytesPerRow }
@@ -44,7 +44,7 @@ struct RequestRows {
         }
     }
 
-    /// Reads rows up to the end.
+    /// Stores all rows in `bytes`, dated `timeMilliseconds`. Returns false if the input is malformed.
     mutating func read(_ bytes: ByteView, timeMilliseconds: Int64) -> Bool {
         var reader = ByteReader(bytes)
         while !reader.isAtEnd {

@@ -21,12 +21,13 @@ final class RequestTracker {
         let readMode: ReadMode
         let scripts: [Script]
         var sendCount = 0
-        /// Nil while the owner has a waiter for it.
+        /// The monotonic time at which the request is given up. Nil while the owner holds it as a blocked command,
+        /// which waits without this limit.
         var giveUpMilliseconds: Int64?
-        /// The next repetition of a stale read.
+        /// When to send a stale read again; `.max` for other requests.
         var repeatMilliseconds = Int64.max
-        /// When to ask the owner whether the request's script is still running, and the kind of script that the owner
-        /// last reported as busy.
+        /// When to ask the owner whether the request's script is still running. `overdueScript` is the kind of script
+        /// that the owner last reported as busy.
         var probeMilliseconds = Int64.max
         var overdueScript: ScriptKind?
         var startUnixMilliseconds: Int64 = 0
@@ -62,7 +63,8 @@ final class RequestTracker {
         nextNumber = firstNumber
     }
 
-    /// `scripts` are those that the request names, in case the voter asks for their texts.
+    /// Numbers the request and sends it. `scripts` are those that the request names, in case the voter asks for their
+    /// texts.
     func start(
         _ request: consuming StrongRequest, _ readMode: ReadMode = .consistent, scripts: [Script] = [], now: Int64
     ) {
@@ -77,7 +79,8 @@ final class RequestTracker {
         send(started, now: now)
     }
 
-    /// Call after `start`. While the script runs for longer than `busy-reply-threshold`, PING on this node says BUSY.
+    /// Starts asking the owner about the request's script once it has run for `busy-reply-threshold`. While the owner
+    /// reports it as busy, PING on this node says BUSY. Call after `start`.
     func watchScript(requestSlot: Int, unixMilliseconds: Int64, now: Int64) {
         pending[requestSlot]?.startUnixMilliseconds = unixMilliseconds
         let due = now + max(node.scripts.busyMilliseconds, Self.probeMillisecondsMin)
@@ -134,7 +137,8 @@ final class RequestTracker {
         messages.append(AddressedMessage(node: destination, bytes: pending.request.encoded))
     }
 
-    /// Ends the wait of a blocking or queued command. Only the owner can say whether it has run meanwhile.
+    /// Asks the owner to cancel a blocking or queued command, because only the owner can say whether it has run
+    /// meanwhile. A stale read is given up at once.
     func cancel(requestSlot: Int, isTimeout: Bool, now: Int64) {
         guard requestSlot < pending.count, let pending = pending[requestSlot], pending.request.intent == .run else {
             return
@@ -156,7 +160,8 @@ final class RequestTracker {
 
     func setRoute(_ route: VoterRoute, of id: KeyspaceID, now: Int64) {
         let former = routes.updateValue(route, forKey: id)
-        // In the order in which they began, so that blocked clients keep their places at the new owner.
+        // Resend the requests in the order in which they began, so that blocked clients keep their places at the new
+        // owner.
         let affected = pending.compactMap { $0 }.filter { pending in
             pending.request.keyspace == id
                 && (route.epoch != former?.epoch || destination(of: pending, route) != destination(of: pending, former))

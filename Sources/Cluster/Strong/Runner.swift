@@ -15,7 +15,8 @@ public final class Runner {
     /// Nil while this node holds no copy.
     private var hosted: HostedKeyspace?
     private var outputs: [ConsensusInput] = []
-    /// Tests lower it, so that entries fall between the chunks of a small snapshot.
+    /// The most buckets that one snapshot chunk covers. Tests lower it, so that entries fall between the chunks of a
+    /// small snapshot.
     public var snapshotBucketsMax = Int.max
 
     public init(_ id: KeyspaceID) { self.id = id }

@@ -20,7 +20,8 @@ public enum ReceivingThread: Equatable {
     case runner(KeyspaceID)
     case loop(Int)
 
-    /// Nil for a message of a later version.
+    /// Determines the thread from the message's bytes. Nil if the message is malformed, or of a kind that only a later
+    /// version knows.
     public init?(_ bytes: [UInt8]) {
         switch bytes.first.flatMap(StrongMessageKind.init) {
         case .request:
@@ -56,7 +57,7 @@ enum Outcome {
     case forgotten
     /// Not final: the runner is busy with a long script of this kind, or with none.
     case busy(ScriptKind?)
-    /// Nothing has run, and the keys are CRDT keys.
+    /// Nothing has run, because the keyspace has given its keys back, and they are CRDT keys now.
     case returned
 
     var encoded: [UInt8] {
@@ -175,7 +176,7 @@ enum HeldPublications {
         return bytes.array
     }
 
-    /// Publishes them on all nodes.
+    /// Decodes the held publications, and publishes them on all nodes.
     static func publish(_ bytes: ByteView, on node: Node) {
         var reader = ByteReader(bytes.dropFirst(1))
         while !reader.isAtEnd {

@@ -43,7 +43,7 @@ struct StrongRequest {
         case cancel
         /// The client has disconnected: forget its watch.
         case release
-        /// Commit the keyspace's last entry.
+        /// For A2.KEYSPACE DROP: commit the keyspace's last entry.
         case close
         /// SCRIPT KILL and FUNCTION KILL. A loop of the owner's node handles them, since the runner is busy with the
         /// script.
@@ -54,11 +54,12 @@ struct StrongRequest {
         case subscribe
         /// Like `subscribe`, but without a request slot or a reply, from a node that may have missed invalidations.
         case resubscribe
-        /// The outcome of the request with this number has arrived. There is no reply.
+        /// The origin has received the outcome of the request with this number, so the owner may free it. There is no
+        /// reply.
         case acknowledge
         /// Drop the request with this number if it is still queued. There is no reply.
         case withdraw
-        /// The body is a `ConversionReport`, or a `FeedRequest`.
+        /// For `convert` the body is a `ConversionReport`, and for `feed` a `FeedRequest`.
         case convert, feed
 
         var killedKind: ScriptKind? { self == .killScript ? .script : self == .killFunction ? .function : nil }
@@ -78,7 +79,8 @@ struct StrongRequest {
     var maySplit = false
     /// The reply has to list the keys that are read, for a tracking client.
     var reportsReads = false
-    /// See `TrackingTable.generation`.
+    /// The origin's `TrackingTable.generation`. It is odd while any client there tracks keys, and so needs
+    /// invalidations.
     var trackingGeneration: UInt64 = 0
     var minimumIndex = 0
     /// The keyspace notifications that the origin is configured for.
@@ -94,7 +96,7 @@ struct StrongRequest {
         self.requestSlot = requestSlot
     }
 
-    /// A message about this request.
+    /// A request without a body that has this one's slot and number, such as its cancellation.
     func followUp(_ intent: Intent) -> StrongRequest {
         var message = StrongRequest(keyspace: keyspace, requestSlot: requestSlot)
         message.number = number

@@ -23,7 +23,7 @@ import Synchronization
 public final class Backlog: @unchecked Sendable {
     /// The kind of an entry, from 1 to 63, so that zeroed memory is never taken for an entry.
     public enum Kind: UInt32, Sendable {
-        /// Frames written here.
+        /// Frames that this node wrote.
         case own = 1
         /// A local frame whose records are stored outside the ring.
         case ownLarge = 2
@@ -42,7 +42,7 @@ public final class Backlog: @unchecked Sendable {
     }
 
     private let memory: UnsafeMutableRawPointer
-    /// A power of two.
+    /// The size of the ring in bytes, a power of two.
     public let capacity: Int
     /// The first position. Positions from before a restart are lower.
     public let start: UInt64
@@ -129,7 +129,8 @@ public final class Backlog: @unchecked Sendable {
         publish(position, header.count, kind)
     }
 
-    /// Appends a large local frame. Without `isForPeers`, a peer that reaches it loses its position.
+    /// Appends a large local frame, whose records are stored outside the ring. Without `isForPeers` they are kept only
+    /// for the log, and a peer that reads this entry gets `lost`.
     public func append(_ header: ByteView, largeRecords records: LargeBody, isForPeers: Bool) {
         let position = reserve(header.count)
         let next = position + UInt64(Self.wordBytes + (header.count + 7) & ~7)
@@ -221,7 +222,7 @@ public final class Backlog: @unchecked Sendable {
     }
 
     public enum Reading: Equatable {
-        /// An entry was appended to the buffer; the next one begins at `next`.
+        /// The entry's frames were appended to the caller's buffer; the next entry begins at `next`.
         case frame(next: UInt64)
         /// The header of a large frame was appended to the buffer. These records follow it.
         case largeFrame(records: LargeBody, next: UInt64)
@@ -238,7 +239,7 @@ public final class Backlog: @unchecked Sendable {
         position < releasedEnd.load(ordering: .acquiring) || end - position > UInt64(capacity)
     }
 
-    /// Copies the frames at `position` into `buffer`, if they were written here.
+    /// Appends the entry at `position` to `buffer` if it has this node's own frames. Any other entry is `skipped`.
     public func read(at position: UInt64, into buffer: inout ByteBuffer) -> Reading {
         if position < start { return .lost }
         if position >= end { return .end }

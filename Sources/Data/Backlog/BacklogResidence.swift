@@ -15,6 +15,7 @@ public struct BacklogResidence {
 
     public init() {}
 
+    /// Passes `release` the memory of old entries, and `populate` the memory that the next writes will probably use.
     /// Call about four times a second.
     public mutating func step(
         _ backlog: Backlog, release: (UnsafeMutableRawBufferPointer) -> Void,

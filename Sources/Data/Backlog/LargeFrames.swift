@@ -39,14 +39,15 @@ struct LargeFrames: Sendable {
     private var frames: [Kept] = []
     private let capacityBytes: Int
     private(set) var byteCount = 0
-    /// A reader before this position would reach a frame whose records were dropped.
+    /// The end of the latest large frame whose records were dropped. A reader before this position cannot continue.
     private(set) var droppedEnd: UInt64 = 0
 
     init(capacityBytes: Int) { self.capacityBytes = capacityBytes }
 
     func records(at position: UInt64) -> LargeBody? { frames.first { $0.positions.lowerBound == position }?.records }
 
-    /// `records` is nil if they are not for peers.
+    /// Keeps a large frame's records, and drops the oldest frames if they take too much memory. With nil, the records
+    /// are not for peers, and readers before the frame lose their position.
     mutating func insert(_ records: LargeBody?, at positions: Range<UInt64>) {
         guard let records else {
             droppedEnd = max(droppedEnd, positions.upperBound)

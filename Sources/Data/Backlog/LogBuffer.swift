@@ -8,9 +8,9 @@ import Synchronization
 
 public final class LogBuffer: Sendable {
     private let capacityBytes = Atomic<UInt64>(0)
-    /// Everything before it has been copied out of the ring.
+    /// The backlog position before which the log has copied every entry out of the ring.
     private let consumedPosition = Atomic<UInt64>(0)
-    /// Everything before it is on disk.
+    /// The backlog position before which every entry is on disk.
     private let durable = Atomic<UInt64>(0)
     /// Nothing is answered or sent before it is durable: `fsync always`.
     public let isSynchronous = Atomic<Bool>(false)
@@ -18,7 +18,8 @@ public final class LogBuffer: Sendable {
     public let syncsBeforeSending = Atomic<Bool>(false)
     private let withheld = Atomic<UInt64>(0)
     private let lease = Atomic<Int64>(.max)
-    /// See `ClockGuard.trustedOffsetMillisecondsMax`. The lease does not follow a wall clock beyond it.
+    /// The most by which the wall clock may lead the monotonic clock and still be trusted, from `ClockGuard`. The clock
+    /// lease does not follow a wall clock beyond it.
     public let trustedOffsetMillisecondsMax = Atomic<Int64>(.max)
     /// The write gate is shut because of the clock, so writes get its error instead of waiting for a lease.
     public let isClockRefused = Atomic<Bool>(false)
@@ -34,7 +35,7 @@ public final class LogBuffer: Sendable {
     private let places = Guarded<LogPlaces>(LogPlaces())
     /// Called repeatedly by a writer that waits for room in the middle of a frame, to make a thread drain the ring.
     private let hastenReader: (@Sendable () -> Void)?
-    /// Persists a lease beyond the given time, and publishes it in the buffer.
+    /// Persists a clock lease beyond the given Unix time, and stores it in the given buffer's `leaseMilliseconds`.
     private let extendLease: (@Sendable (Int64, LogBuffer) -> Void)?
 
     public init(
@@ -105,8 +106,8 @@ public final class LogBuffer: Sendable {
             + besideBytes.load(ordering: .relaxed)
     }
 
-    /// Whether the entries up to `end` may collect for a while. They come from peers, which have them too, and a crash of
-    /// this process would not lose them.
+    /// Whether the log may delay writing the entries up to `end`: they are few, nothing waits for a sync, and all come
+    /// from peers, which have them too, so that a crash of this process would not lose them.
     public func hasOnlyPatientEntries(end: UInt64) -> Bool {
         !ownEntries.load(ordering: .acquiring) && !tellsOnlyDurable
             && pendingBytes(end: end) < min(Int(capacityBytes.load(ordering: .relaxed)) / 8, 1 << 20)
@@ -150,7 +151,7 @@ public final class LogBuffer: Sendable {
 
     /// Removes and returns the body stored outside the ring for the entry at `position`.
     public func takeBeside(_ position: UInt64) -> LargeBody? {
-        // The count was raised before the entry was published.
+        // Skip the lock if no body is stored. That is safe, because the count is raised before the entry is published.
         guard besideCount.load(ordering: .relaxed) > 0 else { return nil }
         let body = beside.withLock { entries in
             entries.firstIndex { $0.position == position }.map { entries.remove(at: $0).body }
@@ -183,7 +184,8 @@ public final class LogBuffer: Sendable {
 
     public var placesNow: LogPlaces { places.withLock { $0 } }
 
-    /// How far peers may be served from the log; with `fsync always`, only as far as it is durable.
+    /// The place up to which peers may be served from the log; nil if none is known. While `tellsOnlyDurable`, as with
+    /// `fsync always`, it is within the durable part.
     public var servedEnd: LogPlace? {
         let durable = tellsOnlyDurable ? durablePosition : .max
         return places.withLock { $0.place(before: durable) }

@@ -12,7 +12,8 @@ public enum FramesOfEntry {
     /// Some of this node's own writes were recovered as a state, so the log cannot supply their frames.
     case recovered
 
-    /// `content` may be only a prefix of an entry whose remainder is not needed.
+    /// Classifies a log entry for a peer that wants the frames of `origin`. If `isWhole` is false, `content` is only
+    /// the entry's beginning, and `.incomplete` is thrown if the rest is needed.
     public static func read(
         kind: Int, _ content: ByteView, isWhole: Bool, of origin: Replica
     ) throws(FrameCodec.Failure) -> FramesOfEntry {

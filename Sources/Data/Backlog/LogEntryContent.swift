@@ -47,7 +47,8 @@ public enum LogEvent: Equatable, Sendable {
     case startsCounting(partition: Int)
     /// The stable cut, the settle cut, and the fences up to which each replica's frames have been applied.
     case cuts(cut: Stamp, settleCut: Stamp, fences: VersionVector)
-    /// The node's partitions from here on. One that becomes absent is dropped. All that have a base have reached `cut`.
+    /// The partitions that the node holds from this entry on. One that becomes absent is dropped. Each that has its
+    /// base has every write up to `cut`.
     case holds(Holding, cut: Stamp)
 
     public func encode(to out: inout ByteBuffer) {

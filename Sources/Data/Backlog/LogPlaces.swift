@@ -18,7 +18,7 @@ public struct LogPlace: Equatable, Sendable {
 }
 
 public struct LogPlaces: Sendable {
-    /// Ascending in both.
+    /// The known places, ascending in both backlog and log position.
     private var places: [LogPlace] = []
     /// The end of the written log.
     public private(set) var newest: LogPlace?
@@ -58,7 +58,7 @@ public struct LogPlaces: Sendable {
         return fitting
     }
 
-    /// Everything before `place.backlog` is in the log before `place.log`.
+    /// Records the new end of the log: everything before `place.backlog` is in the log before `place.log`.
     public mutating func note(_ place: LogPlace) {
         if let newest {
             precondition(

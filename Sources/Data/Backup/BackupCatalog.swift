@@ -12,7 +12,8 @@ public struct BackupCatalog {
     private var omitted: [String: ClosedRange<Int64>] = [:]
     private let store: any ObjectStore
 
-    /// `clusterID` may be the beginning of an id. The indexes in `known` no longer change, and are not read again.
+    /// Reads the indexes of the backups whose cluster id begins with `clusterID`. The caller passes in `known` the
+    /// indexes that no longer change; these are not read again.
     public init(_ store: any ObjectStore, clusterID: String = "", known: [BackupIndex] = []) throws {
         self.store = store
         let indexed = Set(try store.listOwn("index", where: BackupIndex.isID))
@@ -43,7 +44,7 @@ public struct BackupCatalog {
 
     public var allIDs: Set<String> { Set(backups.map(\.id) + damage.keys + unfinished) }
 
-    /// The cluster of each backup, once.
+    /// The distinct cluster ids of the backups that have not expired, sorted.
     public var clusterIDs: [String] { Set(backups.filter { !$0.isExpired }.map(\.clusterID)).sorted() }
 
     public func timeline(of clusterID: String) -> BackupTimeline {
@@ -110,7 +111,8 @@ public struct BackupCatalog {
         }
     }
 
-    /// Another node may have begun to delete the backup since its index was read.
+    /// Reads the backup's index again, and returns whether it is now expired, gone or unreadable. Another node may have
+    /// begun to delete the backup since the first read.
     public func hasExpiredMeanwhile(_ backup: BackupIndex) throws -> Bool {
         try store.read("index/\(backup.id)", 0..<32 << 20).flatMap(BackupIndex.init(decoding:))?.isExpired != false
     }
@@ -120,8 +122,9 @@ public struct BackupCatalog {
         try ObjectDecoder(number, of: backup, in: store).check(progress: progress)
     }
 
-    /// Verifies the objects that reach up to `time`, and writes their files into `copy`. Returns when the last one was listed.
-    /// Nil if one is damaged; the backup then ends before it, and `copy` is unusable.
+    /// Verifies the backup's objects up to the first shipment that reaches `time`, and writes their files into `copy`,
+    /// if there is one. Returns the Unix time at which the last object's files were listed. Returns nil if an object is
+    /// damaged; the backup then ends before it, and `copy` is unusable.
     public mutating func unpack(
         _ backup: BackupIndex, untilUnixMilliseconds time: Int64, keys: [KeyPair], into copy: DirectoryCopy?,
         progress: (_ addedBytes: Int) -> Void
@@ -164,8 +167,8 @@ public struct BackupCatalog {
 
     // MARK: Deleting
 
-    /// The expired backups that `node` may delete: its own, and those of nodes that have sent nothing since `time`.
-    /// Without a node, those of all.
+    /// The ids of the expired backups that `node` may delete: its own, and those of nodes that have sent nothing since
+    /// `time`. If `node` is nil, the expired backups of all nodes.
     public func expired(of clusterID: String, beforeUnixMilliseconds time: Int64, by node: UInt8?) throws -> [String] {
         let own = backups.filter { $0.clusterID == clusterID }
         let active = Set(own.filter { node != nil && $0.node != node && $0.untilUnixMilliseconds >= time }.map(\.node))
@@ -173,15 +176,17 @@ public struct BackupCatalog {
         let needed: Set<String> = try old.isEmpty ? [] : neededAfterLoss(of: clusterID, beforeUnixMilliseconds: time)
         var ids = own.filter { $0.isExpired && !active.contains($0.node) }.map(\.id)
         ids += old.filter { !needed.contains($0) }
-        // An upload may still be running, however short the retention is.
+        // Keep an unfinished backup for one more day, because its upload may still be running, however short the
+        // retention is.
         ids += unfinished.filter {
             $0.hasPrefix(clusterID) && (BackupIndex.parts(of: $0)?.fromUnixMilliseconds ?? .max) < time - 86_400_000
         }
         return ids
     }
 
-    /// The backups that restores still need if the latest time lacks an object, which its indexes do not show.
-    /// Otherwise empty. Listing the objects of all backups is slow, so it is done only after a loss.
+    /// Checks whether the backups for the latest restorable time lack an object, which their indexes would not show. If
+    /// so, returns the backups that restores need instead; otherwise none. Listing the objects of all backups is slow,
+    /// so it is done only after such a loss.
     private func neededAfterLoss(of clusterID: String, beforeUnixMilliseconds time: Int64) throws -> Set<String> {
         let latest = (timeline(of: clusterID).latest?.sources ?? []).map(\.id)
         var checked = self

@@ -44,8 +44,8 @@ public struct BackupClock {
             largestErrorMilliseconds, step, shift, abs(own - next), (peers.max() ?? next) - next)
     }
 
-    /// The clock's lead and uncertainty in the period since the last call. The values change only when they must,
-    /// because each change lengthens the backup's index.
+    /// Returns how far this node's own clock leads the backups' time, and the uncertainty in the period since the last
+    /// call. The values change only when they must, because each change lengthens the backup's index.
     public mutating func takeReading() -> (clockLeadMilliseconds: Int64, uncertaintyMilliseconds: Int64) {
         let clockLead = ownLead - (lead ?? ownLead)
         let error = largestErrorMilliseconds

@@ -20,7 +20,7 @@ public struct BackupScope: Equatable, Sendable {
     /// In an observation, all keyspaces that have ever been dropped or released. In a period, those that both began and
     /// ended in it. The catalog no longer says whether they ever had keys.
     public var endedKeyspaces: [String] = []
-    /// Empty if the node did not count as a member itself.
+    /// The ids of the cluster's members; empty if the node was not a member itself.
     public var members: [UInt8] = []
     /// The members to which the node had no link.
     public var silentMembers: [UInt8] = []
@@ -85,9 +85,9 @@ public struct BackupIndex: Sendable {
     public var intervalMilliseconds: Int64 = 4000
     /// How long the node has continued this backup, by its monotonic clock.
     public var runningMilliseconds: Int64 = 0
-    /// Empty without encryption.
+    /// The id of the key with which the backup is encrypted; empty without encryption.
     public var keyID = ""
-    /// The key of the node, if it has one.
+    /// The public key with which the node signs the backup; nil if the node has none.
     public var signer: PublicKey?
     /// The ids of the node keys that the node knew. `revokedKeys` has the time at which it learned of each revocation.
     public var knownKeys: [String] = []
@@ -135,14 +135,14 @@ public struct BackupIndex: Sendable {
         return (node, from)
     }
 
-    /// 0 is the full backup.
+    /// The name of an object in the store. Number 0 is the full backup, and the others are shipments.
     func objectName(_ number: Int) -> String { number == 0 ? "full/\(id)" : "log/\(id)/\(number)" }
 
     public static func id(of key: PublicKey) -> String {
         String(key.bytes.withView(SHA256.digest).hexadecimal.prefix(16))
     }
 
-    /// Nil if the backup does not cover that time.
+    /// The scope that applies at `time`; nil if the backup does not cover that time, or the node was no member then.
     public func scope(at time: Int64) -> BackupScope? {
         let scope = time <= untilUnixMilliseconds ? scopes.last { $0.afterUnixMilliseconds < time }?.scope : nil
         return scope?.members.isEmpty == false ? scope : nil

@@ -94,13 +94,14 @@ final class ObjectEncoder {
         protection = BlockProtection(name: name, cipher: encryption?.cipher)
         seal = ObjectSeal(name)
         signingKey = keys.signing
-        // S3 allows 10,000 parts.
+        // Use larger parts for large backups, because S3 allows only 10,000 parts.
         uploadPartBytes = max(transferBytes, files.reduce(0) { $0 + $1.range.count } / 9000)
         output.append(encryption?.header ?? [])
         seal.add(encryption?.header ?? [])
     }
 
-    /// Some stores require that all parts but the last have the same size.
+    /// The next part to upload; nil at the end. All parts but the last have the same size, because some stores require
+    /// that.
     func next() throws -> [UInt8]? {
         while output.count < uploadPartBytes, let content = try nextContent() {
             let block = protection.protect(content)

@@ -114,7 +114,7 @@ public struct BackupTimeline {
         return Set(branch.map(\.id))
     }
 
-    /// Nil if the time cannot be restored.
+    /// The backups from which to restore `time`; nil if that time cannot be restored.
     public func point(at time: Int64) -> RestorePoint? {
         guard forks.allSatisfy({ time <= $0.later.fromUnixMilliseconds }) else { return nil }
         var covering: [UInt8: (backup: BackupIndex, scope: BackupScope)] = [:]

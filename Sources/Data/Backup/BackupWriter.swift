@@ -28,8 +28,9 @@ public struct BackupWriter {
 
     private static let shipmentsPerMilestone = 32
 
-    /// Sends the full backup, which counts from the first shipment on. `betweenParts` gets the bytes sent so far.
-    /// If the directory still has the history since the end of `previous`, the new backup covers that too.
+    /// Uploads the full backup, which is restorable only once the first shipment has followed. `betweenParts` is called
+    /// with the bytes sent so far. If the directory still has the history since the end of `previous`, the new backup
+    /// covers that too.
     public init(
         _ index: BackupIndex, of path: String, after previous: BackupIndex?, scope: BackupScope,
         to store: any ObjectStore, keys: BackupKeys, betweenParts: (Int) throws -> Void
@@ -64,7 +65,7 @@ public struct BackupWriter {
         self.index.bytes = encoder.byteCount
     }
 
-    /// Includes an upload whose outcome is unknown.
+    /// This backup's id and number of shipments, including an upload whose outcome is unknown.
     public var position: BackupPosition {
         BackupPosition(id: index.id, shipmentCount: index.shipmentCount + (unconfirmed == nil ? 0 : 1))
     }
@@ -96,7 +97,8 @@ public struct BackupWriter {
     /// Repeats an upload that has failed, if there is one.
     public mutating func resume() throws { if let unconfirmed { try send(unconfirmed) } }
 
-    /// Sends what the files have gained. They must contain all writes before `time`. `willSend` gets the new `position`.
+    /// Uploads what the files have gained as the next shipment. The caller must ensure that they contain all writes
+    /// before `time`. `willSend` is called with the new `position` before the upload.
     public mutating func ship(
         untilUnixMilliseconds time: Int64, scope: BackupScope, clock: BackupClock, willSend: (BackupPosition) -> Void
     ) throws {

@@ -5,7 +5,7 @@ import A2OS
 
 final class HTTPClient {
     struct Response {
-        /// 0 if no response has arrived.
+        /// The HTTP status; 0 if no response has arrived.
         let status: Int
         let etag: String
         let body: [UInt8]
@@ -55,7 +55,7 @@ final class HTTPClient {
             transportError: String(cString: raw.error))
     }
 
-    /// In canonical form, because libcurl 7.88 signs a query as it is given.
+    /// Encodes the fields as a query string in AWS's canonical form, because libcurl 7.88 signs a query as it is given.
     static func encoded(_ fields: [String: String]) -> String {
         fields.sorted(by: <).map { "\($0.key)=\(escaped($0.value))" }.joined(separator: "&")
     }

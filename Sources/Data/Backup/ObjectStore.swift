@@ -22,12 +22,12 @@ let unfinishedSuffix = ".tmp"
 public protocol ObjectStore {
     /// Stores the parts that `next` returns until it returns nil. All but the last have at least 5 MB.
     func write(_ name: String, next: () throws -> [UInt8]?) throws
-    /// Fewer bytes at the end of the object, and nil if it does not exist.
+    /// Reads a range of the object. Returns fewer bytes at its end, and nil if the object does not exist.
     func read(_ name: String, _ range: Range<Int>) throws -> [UInt8]?
     /// The names in a folder that has no subfolders. They are untrusted, since anyone may have stored them; see
     /// `listOwn`.
     func list(_ folder: String) throws -> [String]
-    /// Succeeds if the object does not exist.
+    /// Deletes the object. A missing object is no error.
     func remove(_ name: String) throws
 }
 
@@ -55,8 +55,9 @@ extension BackupLocation {
     }
 }
 
-/// The root is never created, because a missing one may be a volume that is not mounted. Below it, only folders and
-/// regular files count: a user who can write there could plant a link to the node's own files.
+/// An object store in a local directory. The root is never created, because a missing one may be a volume that is not
+/// mounted. Below it, only folders and regular files are used: a user who can write there could plant a link to the
+/// node's own files.
 private struct DirectoryStore: ObjectStore {
     let root: String
 

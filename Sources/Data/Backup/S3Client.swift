@@ -56,7 +56,8 @@ final class S3Client {
         if let endpoint = login.endpoint(of: "S3") {
             return "\(endpoint)\(endpoint.hasSuffix("/") ? "" : "/")\(bucket)/"
         }
-        // Amazon's wildcard certificate does not match a name with dots.
+        // Put a bucket name with dots in the path, because Amazon's wildcard certificate would not match it as a host
+        // name.
         let host = "s3.\(region).amazonaws.com"
         return bucket.contains(".") ? "https://\(host)/\(bucket)/" : "https://\(bucket).\(host)/"
     }

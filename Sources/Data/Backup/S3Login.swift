@@ -15,7 +15,8 @@ final class S3Login {
     private let environment = Environment.all.filter { !$0.value.isEmpty }
     private var temporary: (keys: S3Keys, fetchedMilliseconds: Int64)?
 
-    /// Every source offers new keys at least five minutes before the old ones expire. So no clock has to be trusted.
+    /// How long temporary keys are used before they are fetched again. Every source offers new keys at least five
+    /// minutes before the old ones expire, so no clock has to be trusted.
     private static let renewalMilliseconds: Int64 = 240_000
 
     init(_ http: HTTPClient) { self.http = http }

@@ -5,7 +5,7 @@ import Synchronization
 
 /// Calls its completion when the last record of one request has been read.
 final class ReadGroup: Sendable {
-    /// Begins at one, for the thread that adds the records.
+    /// The reads still outstanding, plus one until the requesting thread has added all its records.
     private let remaining = Atomic<Int>(1)
     private let completion: @Sendable () -> Void
 
@@ -20,7 +20,7 @@ struct PinnedTierRecords {
     private struct Pin {
         var count = 0
         var payload: [UInt64]?
-        /// Not empty exactly while the record is queued or being read.
+        /// The requests that wait for this record. Not empty exactly while the record is queued or being read.
         var groups: [ReadGroup] = []
     }
 
@@ -39,7 +39,8 @@ struct PinnedTierRecords {
 
     subscript(id: ColdID) -> [UInt64]? { pins[id]?.payload }
 
-    /// Returns whether the record was queued.
+    /// Keeps a record's payload in memory until `unpin`, and makes `group` wait if it has not been read yet. Returns
+    /// whether this call added the record to the read queue.
     mutating func pin(_ id: ColdID, for group: ReadGroup) -> Bool {
         pins[id, default: Pin()].count += 1
         guard pins[id]?.payload == nil else { return false }
@@ -73,7 +74,8 @@ struct PinnedTierRecords {
 
     // MARK: Readers
 
-    /// The readers to wake for newly queued records.
+    /// Removes from the idle list, and returns, the readers that the caller must wake for `recordCount` newly queued
+    /// records.
     mutating func recruit(for recordCount: Int) -> [WakeUp] {
         let idle = Array(idleReaders.suffix((recordCount + batchCountMax - 1) / batchCountMax))
         idleReaders.removeLast(idle.count)

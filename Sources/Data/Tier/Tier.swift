@@ -11,9 +11,10 @@ public final class Tier: Sendable {
     public struct Configuration: Sendable {
         public var directory: String
         public var fileName = "values.a2t"
-        /// Nil for a quarter of the file system, which leaves room for the log and the snapshots of the same data.
+        /// The file's size limit. Nil means a quarter of the file system, which leaves room for the log and the
+        /// snapshots of the same data.
         public var bytesMax: Int?
-        /// The cluster's; see `Fingerprint`.
+        /// The cluster-wide key for fingerprints of values; see `Fingerprint`.
         public var fingerprintKey: (UInt64, UInt64)
         /// The file does not grow into the last bytes of its file system, which the log may need.
         public var reservedBytes = 0
@@ -37,7 +38,7 @@ public final class Tier: Sendable {
     /// Ends the process.
     let fail: @Sendable (TierFailure) -> Never
     private let state: Guarded<State>
-    /// A copy of `TierSpace.room`, which loops read once a turn.
+    /// A copy of `TierSpace.room` that event loops read once per turn, without the lock.
     private let room = Atomic<UInt8>(ColdStore.Room.behind.rawValue)
 
     public static var bytesMin: Int { 4 << 20 }
@@ -58,7 +59,8 @@ public final class Tier: Sendable {
                 pinned: PinnedTierRecords(batchCountMax: TierReader.batchCountMax)))
     }
 
-    /// The threads run for the life of the process. `onRoom` is called whenever the store has caught up.
+    /// Starts the writer and the first reader, which run for the life of the process. `onRoom` is called whenever the
+    /// store, having fallen behind, catches up.
     public func start(onRoom: @escaping @Sendable () -> Void) throws(SystemError) {
         _ = try Thread.start(name: "a2-tier-writer") { TierWriter(self).run(onRoom: onRoom) }
         try startReader()
@@ -129,7 +131,8 @@ public final class Tier: Sendable {
 
     // MARK: Reading
 
-    /// The caller has the record's stub, so the record cannot be released meanwhile.
+    /// Returns a record's payload, blocking if it is on disk. The caller must hold the record's stub, so that the
+    /// record cannot be released meanwhile.
     private func load(_ id: ColdID) -> [UInt64] {
         switch change({ $0.locate(id) }) {
         case .memory(let payload): return payload
@@ -217,7 +220,8 @@ extension Tier.State {
 }
 
 extension WakeUp {
-    /// A signal of the system may end a wait early.
+    /// Waits until the wake-up is signalled, then clears it. The loop is needed because a Unix signal may end a wait
+    /// early.
     func waitAndClear() {
         repeat { wait(timeoutMilliseconds: -1) } while !isPending
         clear()

@@ -38,7 +38,7 @@ struct TierRecordRun {
     private(set) var records: [TierRecordRead]
     private(set) var pages: Range<Int>
 
-    /// The order of the records stays.
+    /// Groups neighbouring reads that are close in the file into runs, keeping their order.
     static func joining(_ reads: [TierRecordRead]) -> [TierRecordRun] {
         var runs: [TierRecordRun] = []
         for read in reads {
@@ -105,7 +105,7 @@ struct TierFile: Sendable {
         MachineFacts.diskSpace(directory).flatMap { $0.totalBytes > 0 ? $0 : nil }
     }
 
-    /// Returns false if the file system has no room.
+    /// Allocates the file up to `length` bytes. Returns false if the file system has no room.
     func extend(toBytes length: Int) -> Bool { RawFile.allocate(control, length: length) == 0 }
 
     /// The offset, the length and the address must be multiples of the page size.
@@ -154,7 +154,8 @@ struct TierFile: Sendable {
         batch?.run { index, count in isRead[index] = count == runs[index].pages.count }
         var payloads: [[UInt64]] = []
         for (index, run) in runs.enumerated() {
-            // A plain read completes a short one, or says why it has failed.
+            // If the batched read was short or failed, repeat it as a plain read, which completes it or throws the
+            // error.
             if !isRead[index] { try read(run.pages, to: starts[index]) }
             for record in run.records {
                 let start = starts[index] + (record.pages.lowerBound - run.pages.lowerBound)

@@ -23,7 +23,8 @@ final class TierReader {
         }
     }
 
-    /// No partition is locked, so a record may move or be released while it is read.
+    /// Reads the records and completes the requests that wait for them. No partition is locked, so a record may move or
+    /// be released while it is read.
     private func fetch(_ ids: [ColdID]) {
         var reads: [TierRecordRead] = []
         finish { state, groups in
@@ -50,7 +51,7 @@ final class TierReader {
         }
     }
 
-    /// Runs `body` under the tier's lock, and then leaves the groups that it has collected.
+    /// Runs `body` under the tier's lock. After unlocking, calls `leave` on each group that `body` has collected.
     private func finish(_ body: (inout Tier.State, inout [ReadGroup]) -> Void) {
         var groups: [ReadGroup] = []
         tier.change { body(&$0, &groups) }

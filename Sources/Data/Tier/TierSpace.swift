@@ -54,7 +54,8 @@ struct TierSpace {
     var payloadBytesMax: Int { min(segmentBytes / 4, 2 << 20) }
     var fileBytes: Int { segments.count * segmentBytes }
     var fileBytesMax: Int { (isGrowthRefused ? segments.count : segmentCountMax) * segmentBytes }
-    /// With a third of the space free, compaction copies at most two bytes for each that it gains.
+    /// The limit of live bytes: two thirds of the capacity. With a third free, compaction copies at most two bytes for
+    /// each byte that it gains.
     var liveBytesMax: Int { max(fileBytesMax - Self.spareSegments * segmentBytes, 0) / 3 * 2 }
 
     var room: ColdStore.Room {
@@ -65,7 +66,7 @@ struct TierSpace {
 
     // MARK: Records
 
-    /// Nil unless there is room.
+    /// Adds a record and returns its number; nil unless `room` is `available`.
     mutating func append(_ payload: ByteView, checksum: UInt32) -> ColdID? {
         guard room == .available else { return nil }
         let id = table.takeNumber()
@@ -139,7 +140,7 @@ struct TierSpace {
 
     // MARK: Reading
 
-    /// The payload of a record that is not on disk yet.
+    /// The payload of a record that is not on disk yet; nil if the record has been written.
     func unwrittenPayload(at place: TierRecordPlace) -> [UInt64]? {
         func has(_ piece: Piece) -> Bool { piece.offset <= place.offset && place.offset < piece.end }
         guard let piece = openPiece.flatMap({ has($0) ? $0 : nil }) ?? unwritten.first(where: has) else { return nil }
@@ -187,7 +188,8 @@ struct TierSpace {
         }
     }
 
-    /// The segment with the fewest live bytes, once the used segments take 1.5 times the size of the live records.
+    /// The file range of the closed segment with the fewest live bytes. Nil until the used segments take about 1.5
+    /// times the size of the live records, or if more than two thirds of that segment are live.
     var segmentToCompact: (range: Range<Int>, generation: UInt32)? {
         guard (segments.count - freeSegments.count - 3) * segmentBytes > liveBytes / 2 * 3,
             let index = closedSegments.filter({ segments[$0].liveBytes > 0 })

@@ -63,7 +63,8 @@ final class TierWriter {
         return true
     }
 
-    /// The space is allocated before any record is placed in it, so a full disk never fails a write.
+    /// Extends the file by one segment if needed, and returns whether it grew. The space is allocated before any record
+    /// is placed in it, so a full disk never fails a write.
     private func growIfNeeded() -> Bool {
         let (isNeeded, fileBytes) = tier.change { ($0.space.needsGrowth, $0.space.fileBytes) }
         guard isNeeded, case let now = SystemClock.monotonicMilliseconds, now >= nextGrowthMilliseconds else {
@@ -85,7 +86,7 @@ final class TierWriter {
     private func compactOneSegment(_ onRoom: () -> Void) throws(TierFailure) -> Bool {
         guard let (range, generation) = tier.change({ $0.space.segmentToCompact }) else { return false }
         probe("a segment of the tier is compacted")
-        // Otherwise the segment could be freed and filled again while it is read.
+        // Register as a reader, or the segment could be freed and filled again while it is read.
         _ = tier.change { $0.space.beginReading(at: range.lowerBound) }
         defer { tier.change { $0.space.endReading(at: range.lowerBound) } }
         let bufferBytes = Self.bufferBytes(segmentBytes: segmentBytes, payloadBytesMax: payloadBytesMax)
@@ -101,14 +102,15 @@ final class TierWriter {
             offset = next
             try catchUp(onRoom)
         }
-        // Damage to a header can hide a live record.
+        // A live record that remains was hidden by a damaged header.
         if tier.change({ $0.space.hasLiveRecords(inSegmentAt: range.lowerBound) }) {
             throw tier.file.damage(at: range.lowerBound)
         }
         return true
     }
 
-    /// Returns the offset after the last whole record in `bytes`, or nil if there was no room for one.
+    /// Copies the live records in `bytes`, read at the file offset `start`, to the open segment. Returns the offset
+    /// after the last whole record, or nil if there was no room for a copy.
     private func relocateRecords(in bytes: ByteView, at start: Int, _ generation: UInt32) throws(TierFailure) -> Int? {
         var done = 0
         while done < bytes.count {

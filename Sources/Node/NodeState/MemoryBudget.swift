@@ -11,14 +11,14 @@ public struct MemoryBudget: ~Copyable, Sendable {
     private let ceiling = Atomic<Int>(.max / 2)
     private let pressureLevel = Atomic(MemoryPressure.Level.calm)
     private let consumerBytes = Guarded<[MemoryShares.Consumer: Int]>([:])
-    /// See `MemoryShares`.
+    /// This limit and the next three are copies of the limits in `MemoryShares`, which explains them.
     private let mergedLimit = Atomic<Int>(.max / 2)
     private let workingLimit = Atomic<Int>(.max / 2)
     private let residentLimit = Atomic<Int>(.max / 2)
     private let processLimit = Atomic<Int>(.max / 2)
     /// The resident memory that neither data, clients nor grants explained at the last reading.
     private let overhead = Atomic<Int>(0)
-    /// The size of the peers' states that wait for memory.
+    /// The size of the state transfers from peers that are postponed for lack of memory.
     public let unmergedBytes = Atomic<Int>(0)
     /// For each peer, the size of this node's data at which that peer will be full. `lowestPeerLimit` is their minimum.
     private let peerLimits = Guarded<[UInt8: Int]>([:])
@@ -27,12 +27,13 @@ public struct MemoryBudget: ~Copyable, Sendable {
     private let peak = Atomic<Int>(0)
     /// Memory of clients: incomplete requests, queued commands and replies.
     public let clientBytes = Atomic<Int>(0)
-    /// A client's buffers count in `clientBytes` from this size on. Smaller ones are the cost of maxclients.
+    /// A client's buffers count in `clientBytes` from this size on. Smaller buffers are treated as a fixed cost of each
+    /// connection, which `maxclients` bounds.
     public let uncountedClientBytes = Atomic<Int>(64 << 10)
     private let granted = Atomic<Int>(0)
     /// The sum of all grants since the start.
     public let grantedTotalBytes = Atomic<Int>(0)
-    /// The table of CLIENT TRACKING.
+    /// The estimated memory of the table of CLIENT TRACKING.
     let trackedBytes = Atomic<Int>(0)
     /// Client writes refused because memory is full.
     public let writesRefused = Atomic<UInt64>(0)
@@ -45,14 +46,15 @@ public struct MemoryBudget: ~Copyable, Sendable {
     private let frequencyLogFactor = Atomic<Int>(10)
     private let frequencyDecayMinutes = Atomic<Int>(1)
     private let arenaTotals = Guarded(ArenaStatistics())
-    /// The peer thread sets it; see `ReadExchange`.
+    /// The current round of reporting key reads to the peers; see `ReadExchange`. The peer thread sets it, and
+    /// `refresh` copies it to each loop.
     public let reportRound = Guarded(ReportRound.off)
-    /// For partitions that are created later.
+    /// The source of the partitions' memory pages, kept for partitions that are created after the start.
     public let pages: PageSource
     public let hasTier: Bool
     /// The last attempt to spill found the tier full, or nothing eligible.
     private let isSpillingStuck = Atomic<Bool>(false)
-    /// The strong keyspaces that may have values to spill. Only their runners can do that.
+    /// The number of strong keyspaces that may have values to spill. Only a keyspace's own runner can spill them.
     public let spillingKeyspaces = Atomic<Int>(0)
     private let ineligible = Atomic<Int>(0)
     private let unsettled = Atomic<Int>(0)
@@ -65,7 +67,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
         hasTier = pages.coldStore != nil
     }
 
-    /// 0 means no limit. Every write reads it.
+    /// `maxmemory`, or the limit that memory pressure has imposed on a node without one; 0 means no limit. Inlined,
+    /// because every write reads it.
     @inlinable @inline(__always)
     public var limitBytes: Int { limit.load(ordering: .relaxed) }
 
@@ -90,7 +93,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
         return (used, max(peak.max(used, ordering: .relaxed).newValue, used))
     }
 
-    /// The caller holds the partition's lock.
+    /// Adds the change of the partition's memory since its last report to `dataBytes`. The caller holds the partition's
+    /// lock.
     public func report(_ partition: UnsafeMutablePointer<Partition>) {
         let change = partition.pointee.takeUnreportedBytes()
         if change != 0 { data.add(change, ordering: .relaxed) }
@@ -99,7 +103,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// The totals of all arenas at the last upkeep.
     public var arenas: ArenaStatistics { arenaTotals.withLock { $0 } }
 
-    /// The caller holds the partition's lock.
+    /// Updates `arenas`, and with a tier `ineligibleBytes`, from this partition. The caller holds the partition's lock.
     public func reportArena(_ partition: UnsafeMutablePointer<Partition>) {
         report(partition.pointee.arenaStatistics, of: partition)
         if hasTier { add(partition.pointee.takeUnreportedIneligible()) }
@@ -110,10 +114,10 @@ public struct MemoryBudget: ~Copyable, Sendable {
         if former != current { arenaTotals.withLock { $0.replace(former, with: current) } }
     }
 
-    /// For data that no partition counts.
+    /// Adds a change to `dataBytes`, for data that is not counted in any partition.
     public func report(changeBytes: Int) { if changeBytes != 0 { data.add(changeBytes, ordering: .relaxed) } }
 
-    /// Call before a partition is destroyed.
+    /// Removes the partition's memory from all totals. Call before the partition is destroyed.
     public func withdraw(_ partition: UnsafeMutablePointer<Partition>) {
         report(partition)
         report(ArenaStatistics(), of: partition)
@@ -121,8 +125,9 @@ public struct MemoryBudget: ~Copyable, Sendable {
         data.subtract(partition.pointee.usedBytes, ordering: .relaxed)
     }
 
-    /// Strong keys are never evicted. Under an eviction policy the node is always near its limit, so their writes are
-    /// refused only once evicting CRDT keys has stopped making room.
+    /// Whether writes to strong keys have to be refused for lack of memory. Strong keys are never evicted. Under an
+    /// eviction policy the node is always near its limit, so their writes are refused only once evicting CRDT keys has
+    /// stopped making room.
     public var isFullForStrongKeys: Bool {
         if pressure == .full { return true }
         guard isOverLimit else { return false }
@@ -146,14 +151,15 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// The minimum memory use of an empty node.
     private static let ownBytes = 1024
 
-    /// Whether data and clients together take more than maxmemory.
+    /// Whether data and clients together take more than `enforcedBytes`; false without a limit.
     public var isOverLimit: Bool {
         let limit = enforcedBytes
         return limit > 0 && dataBytes + clientBytes.load(ordering: .relaxed) + Self.ownBytes > limit
     }
 
-    /// For code that cannot evict because it holds partitions. A full cache is above its limit most of the time, since
-    /// other loops and peers write too, and is short of memory only if eviction has failed.
+    /// Whether memory is full and neither eviction nor spilling will free any. It is for code that cannot evict because
+    /// it holds partitions. `isOverLimit` would not do: a full cache is above its limit most of the time, since other
+    /// loops and peers write too.
     public var isExhausted: Bool {
         if pressure == .full { return true }
         return isOverLimit && !canSpill && (evictionPolicy == .noEviction || hasEvictionFailed.load(ordering: .relaxed))
@@ -185,14 +191,16 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// How much an index may grow. It has a margin beyond `mergedBytesMax`, which the writes of peers can reach.
     public var roomForIndexesBytes: Int { indexRetryBytes + indexMarginBytes }
 
-    /// The size of an index that fits without that margin.
+    /// The free memory without the margin of `roomForIndexesBytes`. An abandoned index is built again only if it fits
+    /// into this.
     var indexRetryBytes: Int { mergedLimit.load(ordering: .relaxed) - dataBytes }
 
     private var indexMarginBytes: Int {
         max(workingLimit.load(ordering: .relaxed) - mergedLimit.load(ordering: .relaxed), 0) / 2
     }
 
-    /// Whether the peers have brought the data to the most that the process can hold.
+    /// Whether the node has no memory left for the writes of peers: the data exceeds `mergedBytesMax`, or the pressure
+    /// is `full`.
     @inline(__always)
     public var isFullOfMerges: Bool { dataBytes > mergedBytesMax || pressure == .full }
 
@@ -311,7 +319,7 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// The data in memory and in the tier.
     public var storedBytes: Int { dataBytes + (tier?.statistics.liveBytes ?? 0) }
 
-    /// The memory that the last rounds of spilling could not have freed.
+    /// The memory that the latest rounds of spilling found not eligible for the tier.
     public var ineligibleBytes: Int { ineligible.load(ordering: .relaxed) }
 
     public var unsettledBytes: Int { unsettled.load(ordering: .relaxed) }
@@ -326,10 +334,11 @@ public struct MemoryBudget: ~Copyable, Sendable {
         hasTier && unsettledBytes > limitBytes / 16 && isAbove(.writer) && tier?.room != .full
     }
 
-    /// Whether the writes of clients have to wait for those values. Peers must not, because their messages settle them.
+    /// Whether the writes of clients have to wait until unsettled values have settled and can be spilled. The writes of
+    /// peers must not wait, because their messages settle those values.
     public var awaitsSettling: Bool { isSettling.load(ordering: .relaxed) }
 
-    /// The longest wait for values to settle. If they take longer, a member is down.
+    /// The longest time that writes wait for values to settle. After that, a member is assumed to be down.
     private static let settlingMillisecondsMax: Int64 = 5000
 
     private func reviewSettling(isStuck: Bool, nowMilliseconds: Int64) {

@@ -33,7 +33,8 @@ public struct MemoryPressure {
     private enum State {
         case calm
         case holding(untilMilliseconds: Int64)
-        /// Waiting has not brought the memory below this, so only a further growth makes writes wait again.
+        /// Holding writes has not brought the resident memory below `residentBytes`, so only a further growth makes
+        /// writes wait again.
         case short(residentBytes: Int)
         /// A third of the reserve is used. Waiting longer would break the peer links, so writes that add data are
         /// refused instead.
@@ -76,7 +77,8 @@ public struct MemoryPressure {
             state = .short(residentBytes: min(former, resident))
         case .calm, .short: state = .holding(untilMilliseconds: now + Self.holdMilliseconds)
         }
-        // Eviction leaves holes at first. Counting them would evict more for each key that is evicted.
+        // The overhead excludes reclaimable memory unless the shortage lasts. Eviction leaves holes at first, and
+        // counting them as overhead would lower the ceiling further with each evicted key.
         var overheadBytes = resident - reading.usedBytes
         let isLasting = if case .short = state { true } else { level == .full }
         if !isLasting { overheadBytes -= reading.reclaimableBytes }

@@ -69,10 +69,11 @@ public final class Node: Sendable {
         adopt(settings)
     }
 
-    /// Without the system databases.
+    /// The number of databases, not counting the system databases.
     public var clientDatabaseCount: Int { min(databaseCount, Limits.databasesMax) }
 
-    /// Why the node has not joined a cluster yet; nil for a member.
+    /// The LOADING error that says why the node has not joined a cluster yet; nil once it has loaded, or if no reason
+    /// is known.
     public var waitingText: String? {
         guard isLoading else { return nil }
         return cluster.withLock { $0.obstacle.isEmpty ? nil : "LOADING this node is not ready: \($0.obstacle)" }
@@ -98,7 +99,8 @@ public final class Node: Sendable {
     /// The replica that this node writes as.
     public var replica: Replica { Replica(rawValue: ids.replica.load(ordering: .relaxed)) }
 
-    /// Adopts a new replica id when the node is unsure of its history. All partitions have already switched.
+    /// Sets `replica` to a new id, which a node takes when it may have lost some of its own writes. The caller must
+    /// have switched all partitions to that id already.
     public func switchReplica(as replica: Replica) { ids.replica.store(replica.rawValue, ordering: .relaxed) }
 
     /// The error for writes that one reason causes; nil while the reason does not hold.
@@ -118,7 +120,8 @@ public final class Node: Sendable {
     /// Like `systemGate`, but it also ignores the reason `disk`.
     public var writeGate: WriteGate? { gate(before: .disk) }
 
-    /// The first reason that concerns this node alone. All nodes can have a full disk or a wrong clock at once.
+    /// Like `shutGate`, but only for the reasons that concern this node alone. It ignores `following`, a full disk and
+    /// a wrong clock, which all nodes can have at once.
     var ownGate: WriteGate? { gates.withLock { $0.first(except: [.clock, .disk, .following]) } }
 
     private func gate(before reason: WriteGate.Reason) -> WriteGate? {
@@ -127,8 +130,9 @@ public final class Node: Sendable {
 
     public var diskGate: WriteGate? { self[gate: .disk] }
 
-    /// The error for a command that only removes keys. A full disk admits it while the log has reserved space, because a
-    /// snapshot of less data frees the disk. Writes do not wait for a full disk, so their other reasons to wait apply here.
+    /// The error for a command that only removes keys; nil if it may run. A full disk admits it while the log has
+    /// reserved space, because a snapshot of less data frees the disk. On a full disk writes fail instead of waiting,
+    /// so the command is also refused where it would have to wait for the log or the lease.
     public func removalGate(isFlush: Bool, nowMilliseconds: Int64) -> WriteGate? {
         guard diskGate != nil else { return shutGate }
         // A frame that does not fit into the log would block the snapshot too. The last part of the space is kept for a
@@ -141,7 +145,8 @@ public final class Node: Sendable {
         return writeGate ?? self[gate: .following]
     }
 
-    /// Call whenever the stored source may have changed, with its partition locked.
+    /// Applies the stored REPLICAOF or migration to this node's state and write gate. Call whenever the stored source
+    /// may have changed, with its partition locked.
     public func adoptSource(_ stored: StoredSource) {
         let order = stored.order
         let migration = stored.migration
@@ -179,7 +184,7 @@ public final class Node: Sendable {
 
     private enum SlowPath {
         static let none: UInt8 = 0
-        /// Memory is limited, or a write gate or a database is closed.
+        /// Only writes need the checks, because memory is limited, or a write gate or a database is closed.
         static let ofWrites: UInt8 = 1
         static let ofAll: UInt8 = 2
     }
@@ -203,7 +208,8 @@ public final class Node: Sendable {
         return slowPath == SlowPath.none || slowPath == SlowPath.ofWrites && !flags.contains(.write)
     }
 
-    /// To be called about ten times a second by one loop.
+    /// Samples the statistics, drops idle search cursors and resumes an abandoned index. One loop calls it about ten
+    /// times a second.
     public func sample(nowMilliseconds: Int64) {
         statistics.sample(usedBytes: memory.usedAndPeakBytes().used, cluster, process, nowMilliseconds: nowMilliseconds)
         indexes.dropIdleCursors(nowMilliseconds: nowMilliseconds, memory)
@@ -259,7 +265,7 @@ public final class Node: Sendable {
         }
     }
 
-    /// Each part copies the settings that it reads without a lock.
+    /// Passes the settings to the parts of the node, each of which keeps a copy that it can read without a lock.
     private func adopt(_ settings: Settings) {
         users.adopt(settings)
         quotas.waitMilliseconds.store(Int64(settings.integer(.quotaWait)), ordering: .relaxed)

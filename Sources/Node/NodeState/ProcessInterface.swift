@@ -62,8 +62,8 @@ public struct ProcessReadings: Sendable {
     public var inputBufferBytesMax = 0
     public var outputBufferBytesMax = 0
     public var clientBytes = 0
-    /// The origins of all clients while their number is near maxclients. Otherwise the origins of the last minute's new
-    /// clients, and only while the number of clients grows.
+    /// The origins of all clients while their number is near maxclients. Below that, the origins of the last minute's
+    /// new clients while the number of clients grows, and otherwise empty.
     public var clientOrigins = FrequentValues<ClientOrigin>()
     /// CPU time of all event loops.
     public var loopCPUMicroseconds: Int64 = 0
@@ -84,7 +84,7 @@ public struct ProcessInterface: Sendable {
     public var wallMicroseconds: @Sendable () -> Int64 = { 0 }
     /// The current time of the monotonic clock.
     public var steadyMilliseconds: @Sendable () -> Int64 = { 0 }
-    /// Validates a CONFIG SET before it takes effect, given the new settings and the changed options.
+    /// Validates a CONFIG SET before it takes effect, given the new settings and the changed options. Nil accepts it.
     public var objection: @Sendable (Settings, [Option]) -> ChangeError? = { _, _ in nil }
     /// Called after CONFIG SET with the new settings and the changed options.
     public var onConfigurationChange: @Sendable (Settings, [Option]) -> Void = { _, _ in }
@@ -104,9 +104,10 @@ public struct ProcessInterface: Sendable {
     public var shiftWallClock: @Sendable (_ milliseconds: Int32) -> Void = { _ in }
     public var simulateDisk: @Sendable (_ isFull: Bool) -> Void = { _ in }
     public var hangDisk: @Sendable (_ milliseconds: Int64) -> Void = { _ in }
-    /// The peer thread is about to lock a partition for a long time, so loops must avoid it. Nil ends the reservation.
+    /// Announces that the peer thread is about to lock this partition for a long time, to join a peer's state, so that
+    /// the loops avoid it. Nil ends the reservation.
     public var reserveForJoin: @Sendable (Int?) -> Void = { _ in }
-    /// Nil on a node without a disk, and if the file cannot be created.
+    /// Creates a temporary file. Returns nil on a node without a disk, and if the file cannot be created.
     public var makeSpool: @Sendable () -> Spool? = { nil }
     /// Why the process can open no further file; nil if it can.
     public var descriptorShortage: @Sendable () -> String? = { nil }

@@ -8,9 +8,10 @@ import A2RESP
 import Synchronization
 
 public struct RequestMemory {
-    /// The memory that every request is granted, so that ordinary requests work on a full node as they do on Redis.
+    /// The memory that every request may use, so that ordinary requests work on a full node as they do on Redis.
     public static let bytesMin = 16 << 20
-    /// Without `maxmemory`, in addition to the size of the data: twice the largest string.
+    /// Without `maxmemory`, a request may use at most this much plus the size of the data. It is twice the largest
+    /// string.
     private static let defaultBytes = 1 << 30
 
     private let limitBytes: Int
@@ -35,7 +36,8 @@ public struct RequestMemory {
         return max(limitBytes > 0 ? share - clientBytes : bytesMaxWithoutLimit, Self.bytesMin)
     }
 
-    /// For all clients together: half of the spare memory, because a growing buffer briefly exists twice.
+    /// The limit of the temporary memory of all clients together. It is at most half of the spare memory, because a
+    /// growing buffer briefly exists twice, but never below `bytesMin`.
     static func sharedBytesMax(_ limitBytes: Int, _ dataBytes: Int, _ spareBytes: Int) -> Int {
         max(min(limitBytes > 0 ? max(limitBytes, dataBytes) : .max, spareBytes / 2), bytesMin)
     }
@@ -46,7 +48,8 @@ public struct RequestMemory {
         return max(limitBytes > 0 ? free : bytesMaxWithoutLimit, Self.bytesMin)
     }
 
-    /// A quarter of the free memory, because a growing buffer briefly exists twice.
+    /// A request's limit on a node without `maxmemory`. It is at most a quarter of the free memory, because a growing
+    /// buffer briefly exists twice.
     private var bytesMaxWithoutLimit: Int {
         min(Self.defaultBytes + dataBytes, (spareBytes - clientBytes) / 4)
     }

@@ -3,7 +3,8 @@ import A2Options
 
 public struct SnapshotSchedule {
     public struct Decision: Equatable {
-        /// The next snapshot and segments barely fit, so everything before the newest snapshot has to be deleted.
+        /// The free disk space barely suffices for the next snapshot and log segments, so all files before the newest
+        /// snapshot have to be deleted.
         public var isDiskPressed = false
         public var isSnapshotDue = false
     }
@@ -22,7 +23,8 @@ public struct SnapshotSchedule {
 
     public init() {}
 
-    /// `logEnd` is more recent than the report's.
+    /// Decides whether a snapshot is due, and whether the disk is short of space. `logEnd` is the present end of the
+    /// log, which is more recent than `report.logEnd`.
     public mutating func decide(
         _ report: PersistenceReport, logEnd: UInt64, dataBytes: Int, settings: Settings, nowMilliseconds: Int64
     ) -> Decision {
@@ -42,7 +44,8 @@ public struct SnapshotSchedule {
         decision.isSnapshotDue = grownBytes > max(settings.integer(.snapshotAfterBytes), report.snapshotBytes)
         // Deleting older snapshots is cheaper, and comes first.
         guard decision.isDiskPressed, report.snapshotCount <= 1, grownBytes > 0 else { return decision }
-        // A snapshot frees the closed segments. One that cannot fit would only take the log's last space.
+        // A snapshot lets the closed log segments be deleted. A snapshot that cannot fit would only take the log's last
+        // space.
         let closedBytes = report.segmentCount > 1 ? max(grownBytes, segmentBytes) : 0
         let gainedBytes = closedBytes + report.snapshotBytes - expectedBytes
         if gainedBytes >= max(segmentBytes / 2, expectedBytes / 8), expectedBytes / 2 <= freeBytes {

@@ -29,14 +29,16 @@ public struct Spiller {
     private var exhaustedCount = 0
     private var recountMilliseconds = Int64.min
 
-    /// Above the limit, a caller takes up to this many steps, which may be tens of milliseconds.
+    /// While memory is above the limit, one call of `run` takes up to this many steps, which may last tens of
+    /// milliseconds.
     private static var stepsOverLimitMax: Int { 4096 }
     private static var runBytesMax: Int { 64 << 10 }
     private static var stepsMax: Int { 8 }
 
     public init() {}
 
-    /// `lend` calls its closure with the partition of that index, locked, unless the partition is unavailable.
+    /// Spills values for a bounded number of steps, until memory is below `level`. `lend` calls its closure with the
+    /// partition of that index, locked, unless the partition is unavailable.
     public mutating func run(
         on node: Node, downTo level: Level, partitionCount: Int, _ context: UnsafeMutablePointer<ExecutionContext>,
         lend: (Int, (UnsafeMutablePointer<Partition>) -> Void) -> Void

@@ -15,7 +15,7 @@ public final class StreamSettings: Sendable {
     private let nodeEntries = Atomic<Int>(1)
     private let idempotence = Guarded(IdempotenceLimits(durationSeconds: 1, recordsMax: 1))
 
-    /// For streams without XCFGSET.
+    /// The default limits for streams that XCFGSET has not configured.
     public var idempotenceLimits: IdempotenceLimits { idempotence.withLock { $0 } }
 
     /// `stream-node-max-entries`: the granularity of approximate trimming.

@@ -7,11 +7,12 @@ public struct WriteGate: Sendable, Equatable {
     public enum Reason: Comparable, Sendable {
         /// The node leaves, has left, was expelled or has forked. Owner: `PeerNetwork.barWrites`.
         case barred
-        /// The clock leads those of the peers. Owner: `Replicator.checkClock`.
+        /// This node's clock is ahead of those of the peers. Owner: `Replicator.checkClock`.
         case clock
-        /// A member has reported the node's removal, and no other is reachable. Owner: `PeerNetwork.checkMembership`.
+        /// A member has reported this node's removal, and no other member is reachable. Owner:
+        /// `PeerNetwork.checkMembership`.
         case membershipInDoubt
-        /// Owner: `PeerNetwork.noteRival`.
+        /// This node is alone in its cluster, and another cluster lists it as a member. Owner: `PeerNetwork.noteRival`.
         case listedByOtherCluster
         /// The node has no cluster yet, or recovers its own writes from its peers. Owner: `Replicator.recoveryGate`.
         case recovery
@@ -47,7 +48,7 @@ struct WriteGates: Sendable {
 }
 
 extension WriteGate {
-    /// Closed before the first client is served, if there are peers to ask.
+    /// The error for the reason `recovery`. It is set before the first client is served, if there are peers to ask.
     public static let recovering = WriteGate(
         "LOADING a2 is recovering this node's earlier writes from its peers; retry in a few seconds")
 }

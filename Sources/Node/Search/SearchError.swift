@@ -19,7 +19,7 @@ extension [UInt8] {
     /// The start of a client's word, for an error.
     var shown: String { String(decoding: prefix(128), as: UTF8.self) }
 
-    /// For comparing with the names of options. A longer word is none of them.
+    /// The first 32 bytes in upper case, for comparing with the names of options. No option has a longer name.
     var keyword: String { String(decoding: prefix(32).map { 97...122 ~= $0 ? $0 - 32 : $0 }, as: UTF8.self) }
 
     @inline(__always)

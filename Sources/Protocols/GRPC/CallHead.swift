@@ -34,8 +34,8 @@ public struct CallHead {
         }
     }
 
-    /// The HTTP status for a request that is not a gRPC call; otherwise nil. A browser cannot send a gRPC call to
-    /// another site without that site's consent.
+    /// The HTTP status with which to refuse a request that is not a gRPC call; otherwise nil. Refusing protects against
+    /// cross-site requests, since a browser cannot send a gRPC call to another site without that site's consent.
     public var httpRefusal: StaticString? {
         if bytes > Self.bytesMax || isPost && hasContentType { return nil }
         return isPost ? "415" : "405"
@@ -47,7 +47,8 @@ public struct CallHead {
         return method
     }
 
-    /// Up to eight digits and a unit. Rounds up, so that no call ends early.
+    /// Parses the header grpc-timeout, which has up to eight digits and a unit; nil if it is malformed. Rounds up, so
+    /// that no call ends early.
     private static func milliseconds(_ text: ByteView) -> Int64? {
         guard 2...9 ~= text.count else { return nil }
         var number: Int64 = 0

@@ -19,7 +19,8 @@ public struct CallStatus: Error, Equatable, Sendable {
     public static let malformedMessage = CallStatus(.internalError, "the message is not valid protobuf for this method")
     static let unexpectedReply = CallStatus(.internalError, "the command gave an unexpected reply")
 
-    /// Clients repeat a call after UNAVAILABLE, so only errors without an effect may become that.
+    /// The status for each prefix of an error reply. Clients repeat a call after UNAVAILABLE, so only the errors of
+    /// commands that had no effect may map to it.
     private static let codes: KeyValuePairs<String, Code> = [
         "NOAUTH": .unauthenticated, "WRONGPASS": .unauthenticated, "NOPERM": .permissionDenied,
         "WRONGTYPE": .failedPrecondition, "CROSSKEYSPACE": .failedPrecondition,

@@ -5,12 +5,13 @@
 import A2Base
 import A2CHTTP2
 
-/// One call. The session invokes these methods from within `receive` and `send`, which they must not call themselves.
+/// One gRPC call. The session invokes the methods of this class from within `HTTP2Session.receive` and `send`, so they
+/// must not call those two.
 open class HTTP2Stream {
     /// Data that flow control or the socket has not admitted yet.
     public final var outgoing = ByteBuffer(capacity: 32)
     fileprivate final var id: Int32 = 0
-    /// In the session's `streams`.
+    /// The index of this stream in the session's `streams`.
     fileprivate final var position = 0
     fileprivate final var hasSentHead = false
     fileprivate final var ending = Ending.open
@@ -29,9 +30,10 @@ open class HTTP2Stream {
     open func inputEnded() {}
     /// `outgoing` has become empty.
     open func drained() {}
-    /// Complete, or reset by either side.
+    /// Called when the stream is complete, or has been reset by either side.
     open func closed() {}
-    /// A server uses a closed stream again for a later request. Nothing of the earlier one may remain.
+    /// Called before a server reuses this closed stream for a later request. An override must clear all state of the
+    /// earlier request.
     open func startOver() {}
 }
 
@@ -126,7 +128,7 @@ public final class HTTP2Session {
 
     // MARK: The server's side
 
-    /// Sends the stream's outgoing data. A status ends the call after it.
+    /// Sends the stream's outgoing data. If `status` is not nil, it is sent after the data, and ends the call.
     public func respond(_ stream: HTTP2Stream, status: CallStatus?) {
         if let status { stream.ending = .trailers(status) }
         if exchange(&stream.hasSentHead, with: true) { return check(nghttp2_session_resume_data(handle, stream.id)) }
@@ -150,7 +152,8 @@ public final class HTTP2Session {
         check(nghttp2_submit_rst_stream(handle, 0, stream.id, NGHTTP2_CANCEL.rawValue))
     }
 
-    /// Reports to the client which calls have been seen, so that it can repeat the others elsewhere.
+    /// Sends GOAWAY, which tells the client the last call that this server has processed, so that the client can repeat
+    /// later calls elsewhere.
     public func goAway() {
         check(nghttp2_submit_goaway(handle, 0, nghttp2_session_get_last_proc_stream_id(handle), 0, nil, 0))
     }
@@ -253,8 +256,9 @@ public final class HTTP2Session {
         return count
     }
 
-    // A callback runs inside a method of the session, which owns the open streams. So neither needs to be retained,
-    // which would cost two atomic operations for each header and frame.
+    // Lends the session to a callback of nghttp2. A callback runs inside a method of the session, which owns the open
+    // streams. So neither the session nor a stream is retained, which would cost two atomic operations for each header
+    // and frame.
 
     @inline(__always)
     private static func withSession(_ context: UnsafeMutableRawPointer?, _ body: (HTTP2Session) -> Void) {

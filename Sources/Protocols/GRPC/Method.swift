@@ -31,7 +31,7 @@ public final class Method: Sendable {
     }
 
     fileprivate static let all = ProtoFile.all.flatMap(\.methods)
-    /// In the order of `all`.
+    /// The request path of each method, in the order of `all`.
     private static let paths = ProtoFile.all.flatMap { file in
         file.methods.map { Array("/\(file.serviceName)/\($0.name)".utf8) }
     }
@@ -78,10 +78,11 @@ public struct CallPlan {
 
     /// If the first command fails, the others do not run: after a rejected MULTI they would run outside a transaction.
     public let commands: CommandQueue
-    /// A read of a strong key may return an older value.
+    /// Whether a read of a strong key in these commands may return an older value.
     public var allowsStaleReads = false
     public var delayMilliseconds: Int64 = 0
-    /// Appends the response messages, and returns the next step of a stream.
+    /// Takes the replies to `commands`, and appends the response messages. Returns the next step of a stream, or nil if
+    /// there is none.
     public let respond: Responder
 
     init(queue: CommandQueue, respond: @escaping Responder) {
@@ -95,7 +96,7 @@ public struct CallPlan {
 }
 
 extension ReplyValue {
-    /// Throws for an error reply.
+    /// The reply itself. Throws the corresponding status if it is an error reply.
     func successful() throws(CallStatus) -> ReplyValue {
         if case .error(let text) = self { throw CallStatus(errorReply: text) }
         return self
@@ -133,7 +134,8 @@ func requireKey(_ key: ByteView) throws(CallStatus) -> ByteView {
     return key
 }
 
-/// The last occurrence of a field of bytes, which is the one that counts.
+/// The value of a bytes field; empty if it is absent. If the field occurs several times, the last occurrence wins, as
+/// protobuf requires.
 func bytes(ofField number: Int, in message: ByteView) throws(CallStatus) -> ByteView {
     var reader = ProtobufReader(message)
     var found = ByteView.empty

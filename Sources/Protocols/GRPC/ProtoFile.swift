@@ -37,7 +37,8 @@ public struct ProtoFile: Sendable {
     let methods: [Method]
     let messages: [Message]
 
-    /// The services for data. Every gRPC toolkit has the definitions of the others.
+    /// The services that read and write data. The health and reflection services are left out, because every gRPC
+    /// toolkit has their definitions.
     public static let served = [CounterService.file, KeyValueService.file, AtlasService.file, RedisService.file]
     static let all = served + [HealthService.file, ReflectionService.file("v1"), ReflectionService.file("v1alpha")]
 

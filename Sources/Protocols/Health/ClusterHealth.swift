@@ -6,7 +6,8 @@ public struct ClusterHealth: Equatable, Sendable {
     /// Causes before their symptoms, and otherwise the worst first.
     public private(set) var findings: [Finding] = []
 
-    /// Each answer has a node's own report, and then those that its peers have sent it, which are a little older.
+    /// Combines the answers of several nodes. Each answer has that node's own report first, and then the reports of its
+    /// peers. These are a little older, and are used only for nodes that have not answered themselves.
     public init(answers: [[NodeHealth]]) {
         let own = answers.compactMap(\.first)
         var known = Set(own.map(\.name))
@@ -33,7 +34,7 @@ public struct ClusterHealth: Equatable, Sendable {
         findings.sort { $0.rank < $1.rank }
     }
 
-    /// The sharp changes of the load.
+    /// The remarks of all nodes, which report sharp changes of their load.
     public var remarks: [Finding] { nodes.flatMap(\.remarks) }
 
     public static let interfaceAdvice =
@@ -46,9 +47,11 @@ public struct ClusterHealth: Equatable, Sendable {
         let links = Set(symptoms.flatMap { symptom in symptom.nodes.map { Set([$0, symptom.subject]) } })
         guard links.count >= 2, let name = links.reduce(links.first ?? [], { $0.intersection($1) }).first,
             let node = node(named: name), !node.findings.contains(where: \.code.disturbsLinks),
-            // Fetching missed writes explains a lag, but not links that make no progress.
+            // A node that is catching up is not blamed for a lag, which its fetching of missed writes explains. It is
+            // still blamed for stalled links.
             !node.has("catching-up") || symptoms.contains(where: { $0.code == "node-stalled" }),
-            // A node behind NAT has a finding of its own, and so has a clock that is ahead.
+            // No blame is added for a node behind NAT, or if a clock is ahead, because each of these has a finding of
+            // its own.
             !symptoms.allSatisfy({ $0.code == "peer-port-closed" && $0.subject == name }),
             !findings.contains(where: { $0.code == "clock-ahead" }),
             let worst = symptoms.min(by: { $0.severity.rank < $1.severity.rank })
@@ -77,17 +80,19 @@ public struct ClusterHealth: Equatable, Sendable {
             guard other.code == finding.code else { return false }
             if finding.code == .linkDown { return other.nodes == [finding.subject] && finding.nodes == [other.subject] }
             guard other.subject == finding.subject else { return false }
-            // Every node has a copy of a big key, and the same advice for it.
+            // Findings about the same key are one problem even if their evidence differs, because every node has a copy
+            // of a big key.
             let isSame = other.key == finding.key && (finding.key != nil || other.evidence == finding.evidence)
             return finding.isShared || isSame && other.nextStep == finding.nextStep
         }
         guard let index else { return findings.append(finding) }
         if finding.code == .linkDown {
-            // Of the two ends, keep the one that knows the cause.
+            // Both ends report a link that is down. Keep the finding with specific advice, because its node knows the
+            // cause.
             if finding.nextStep != Self.linkAdvice { findings[index] = finding }
             return
         }
-        // Keep the finding that names the key, which only the node with the clients knows, or that has the worse
+        // Prefer the finding that names a key, which only the node with the clients knows, or the one with the worse
         // severity.
         if finding.key != nil && findings[index].key == nil || finding.severity.rank < findings[index].severity.rank {
             swap(&finding, &findings[index])

@@ -34,7 +34,7 @@ public struct Finding: Equatable, Sendable {
         public static let partitionsUnavailable: Code = "partitions-unavailable"
 
         public var isAboutLinks: Bool { [.nodeUnreachable, .linkDown, .isolated].contains(self) }
-        /// It usually follows from another finding, so it is listed below the others.
+        /// Whether the finding usually follows from another one, so that it is listed below the others.
         public var isSymptom: Bool { Self.symptoms.contains(self) }
 
         /// Whether the application causes the finding, which is then no reason to delay the restart of the next node.
@@ -42,7 +42,8 @@ public struct Finding: Equatable, Sendable {
             ["conflicts", "cache-thrashing", "logins-failing", "client-stuck", "consumers-stopped"].contains(self)
         }
 
-        /// Its subject is a peer, and either end or the network between them may be at fault.
+        /// Whether the finding's subject is a peer, so that the reporting node, the peer or the network between them
+        /// may be at fault.
         var isOfPair: Bool {
             [.linkDown, "link-flapping", "link-tunnelled", "peer-port-closed", "replication-lag", "node-stalled"]
                 .contains(self)
@@ -89,7 +90,7 @@ public struct Finding: Equatable, Sendable {
     public var sinceUnixMilliseconds: Int64 = 0
     public var evidence: String
     public var nextStep: String
-    /// The key that it is about. It is not part of the evidence, because not every reader may see it.
+    /// The key that the finding is about, if any. It is kept out of `evidence`, because not every user may see the key.
     public var key: [UInt8]?
     /// Several nodes see the same problem, so their findings for one subject count as one.
     public var isShared = false
@@ -113,7 +114,7 @@ public struct Finding: Equatable, Sendable {
         return (String(nextStep[..<start.lowerBound]), String(nextStep[start.lowerBound...].dropFirst(2)))
     }
 
-    /// "eu, us", or "eu and 11 more".
+    /// The reporting nodes as text, such as "eu, us" or "eu and 11 more".
     public var place: String {
         nodes.count > 3 ? "\(nodes[0]) and \(nodes.count - 1) more" : nodes.joined(separator: ", ")
     }
@@ -146,7 +147,7 @@ extension String {
     /// The text as one word of a shell command.
     public var shellWord: String {
         let isPlain = !isEmpty && allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.,:/@=+".contains($0)) }
-        // By bytes, because a quote and a combining mark after it are one character.
+        // Escape byte by byte, because a quote followed by a combining mark is one `Character`, and would be missed.
         let escaped = utf8.flatMap { $0 == UInt8(ascii: "'") ? Array("'\\''".utf8) : [$0] }
         return isPlain ? self : "'" + String(decoding: escaped, as: UTF8.self) + "'"
     }

@@ -7,17 +7,18 @@ import A2Base
 public struct NodeHealth: Equatable, Sendable {
     public var name: String
     public var region = ""
-    /// By the node's own clock.
+    /// When the report was made, by the reporting node's clock.
     public var unixMilliseconds: Int64 = 0
     public var findings: [Finding] = []
-    /// Sharp changes of the load. Only the node's own reply has them, and they are no sign of a problem.
+    /// Sharp changes of the load, which are no sign of a problem. They appear only in the node's reply to a client, and
+    /// are not sent to peers.
     public var remarks: [Finding] = []
     /// The settings that should be the same on all nodes.
     public var settings: [String: String] = [:]
     /// The load of the last seconds, for the status page.
     public var figures: [String: Int64] = [:]
 
-    /// Enough for a finding on every member and keyspace.
+    /// The most entries in each list of a report: enough for a finding on every member and keyspace.
     public static let entriesMax = 512
     private static let textBytesMax = 1024
 
@@ -25,7 +26,7 @@ public struct NodeHealth: Equatable, Sendable {
 
     public func has(_ code: Finding.Code) -> Bool { findings.contains { $0.code == code } }
 
-    /// Keeps a time from elsewhere in a range whose differences cannot overflow.
+    /// Clamps a time received from another node, so that differences of such times cannot overflow.
     public static func bounded(time: Int64) -> Int64 { min(max(time, 0), 1 << 48) }
 
     public var encoded: [UInt8] {

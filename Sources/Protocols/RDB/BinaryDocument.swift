@@ -25,7 +25,8 @@ struct BinaryDocument: ~Copyable {
         return document.text
     }
 
-    /// The major type, the number that follows it, and that number's length.
+    /// Reads the head of a CBOR item: its major type, its numeric argument, and the number of further bytes that the
+    /// argument took.
     private mutating func readHead() -> (type: UInt8, number: UInt64, bytes: Int) {
         let first = reader.byte()
         if first & 31 < 24 { return (first >> 5, UInt64(first & 31), 0) }

@@ -13,7 +13,7 @@ public enum DumpPayload {
     /// The version written for a stream with the state of XNACK or idempotent XADD, and the type of such a stream.
     public static let versionOfReleasedEntries: UInt16 = 14
     static let typeStreamOfRedis8: UInt8 = 27
-    /// From here on, a version means Valkey's numbering of the types.
+    /// Versions from this one on are Valkey's, which numbers the types differently.
     public static let versionOfValkey: UInt16 = 80
     public static let footerBytes = 10
 
@@ -49,7 +49,8 @@ public enum DumpPayload {
         return payload
     }
 
-    /// Redis 6 and KeyDB read version 9, which has the types up to 15.
+    /// The oldest RDB version to state for a payload of this type. Redis 6 and KeyDB read only up to version 9, which
+    /// has the types up to 15.
     public static func oldestVersion(ofType type: UInt8) -> UInt16 { type <= 15 ? 9 : versionWritten }
 
     /// Appends the footer to a type byte and a value.
@@ -58,7 +59,7 @@ public enum DumpPayload {
         payload.append(littleEndian: crc64(payload.view))
     }
 
-    /// The payload must have a `body`.
+    /// Whether the payload's version is one of Valkey's. Call only after `body(of:)` has accepted the payload.
     public static func isOfValkey(_ payload: ByteView) -> Bool {
         var footer = ByteReader(payload.dropFirst(payload.count - footerBytes))
         return footer.littleEndian(UInt16.self) >= versionOfValkey

@@ -18,9 +18,9 @@ public struct RDBCollectionForm: Sendable {
         case valkeyExpiringFields
         /// A list as a sequence of blobs.
         case ziplists
-        /// The same, with a tag that marks each node as a blob or as one long element.
+        /// Like `ziplists`, but each node has a tag that marks it as a listpack or as one long element.
         case listpacks
-        /// With its type byte.
+        /// A stream, with the RDB type byte that says which of its formats it has.
         case stream(UInt8)
         /// See `RDBDocument`. The only part is the JSON text.
         case document
@@ -106,7 +106,8 @@ public struct RDBCollectionForm: Sendable {
         }
     }
 
-    /// The same for a DUMP payload, which may also hold a type that only a2 has. The parts of such a type are plain strings.
+    /// The form for the type byte of a DUMP payload, which may also be a type that only a2 has. The parts of such a
+    /// type are plain strings.
     public init?(dumpTag: UInt8, isValkey: Bool) {
         if let form = Self(dumpTag, isValkey: isValkey) {
             self = form
@@ -223,7 +224,8 @@ public struct RDBCollectionForm: Sendable {
         return true
     }
 
-    /// Clamped, because Valkey allows later deadlines than HEXPIRE, and a record cannot hold Int64.max as one.
+    /// Appends a field's deadline as a decimal part. It is clamped, because Valkey allows later deadlines than HEXPIRE,
+    /// and a record cannot hold Int64.max as a deadline.
     private func append(deadline: Int64, to parts: inout NameList, _ text: inout ByteBuffer) {
         text.removeAll()
         text.append(decimal: min(max(deadline, 0), Limits.fieldDeadlineMillisecondsMax))

@@ -12,7 +12,7 @@ public enum RDBDocument {
     static let stringMarker = 5
     static let endMarker = 0
 
-    /// In any encoding.
+    /// Whether the module id is that of ReJSON-RL, in any version of its encoding.
     static func isDocument(moduleID other: UInt64) -> Bool { other >> 10 == moduleID >> 10 }
 
     static func append(_ text: ByteView, to output: inout ByteBuffer) {
@@ -22,7 +22,8 @@ public enum RDBDocument {
         RDBString.append(length: endMarker, to: &output)
     }
 
-    /// Whether a DUMP payload holds a document that can only be fetched with JSON.GET.
+    /// Whether a DUMP payload holds a JSON document in an encoding that a2 cannot read, so that it has to be fetched
+    /// with JSON.GET.
     public static func hasUnknownEncoding(payload: ByteView) -> Bool {
         var reader = ByteReader(payload)
         guard reader.byte() == 7, let id = RDBString.readLength(&reader).map(UInt64.init) else { return false }

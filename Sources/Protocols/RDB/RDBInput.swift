@@ -24,7 +24,7 @@ public final class RDBInput {
     /// Reads at most that many bytes, and returns how many; 0 at the end.
     public typealias Reading = (UnsafeMutablePointer<UInt8>, Int) throws(RDBFailure) -> Int
 
-    /// For messages.
+    /// Names the input in error messages.
     let name: String
     private let reading: Reading?
     private let keepsChecksum: Bool
@@ -58,7 +58,8 @@ public final class RDBInput {
     /// The CRC-64 of the bytes read so far.
     var checksum: UInt64? { keepsChecksum ? crc64(buffer.view.slice(0, position), continuing: droppedChecksum) : nil }
 
-    /// Buffers `count` bytes, at most a few; false if the input ends first.
+    /// Makes sure that `count` unread bytes are buffered; false if the input ends first. `count` must be small: use
+    /// `read` for more.
     @inline(__always)
     func has(_ count: Int) throws(RDBFailure) -> Bool { buffer.count - position >= count ? true : try refill(count) }
 

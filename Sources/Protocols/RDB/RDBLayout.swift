@@ -5,7 +5,8 @@ public struct RDBLayout {
     private var database = -1
 
     public static let endMarker: UInt8 = 0xFF
-    /// Version 9 has no libraries and no counters in streams. Versions from 12 on have deadlines of fields.
+    /// The RDB versions that can be written. Version 9 has no libraries and no counters in streams. Versions from 12 on
+    /// have deadlines of fields.
     public static let versions = [9, 10, 11, 12, 14, Int(DumpPayload.versionOfValkey)]
 
     public init() {}
@@ -16,7 +17,7 @@ public struct RDBLayout {
         precondition(versions.contains(version), "dump version \(version)")
         let isValkey = version == DumpPayload.versionOfValkey
         output.append((isValkey ? "VALKEY0" : version < 10 ? "REDIS000" : "REDIS00") + "\(version)")
-        // The first release to write this version.
+        // The dump names the first Redis or Valkey release that wrote this RDB version as its author.
         let first = [9: "5.0.0", 10: "7.0.0", 11: "7.2.0", 12: "7.4.0", 14: "8.8.0"][version] ?? "9.0.0"
         let facts = [
             isValkey ? "valkey-ver" : "redis-ver", first, "redis-bits", "64", "ctime", "\(nowMilliseconds / 1000)",

@@ -144,7 +144,8 @@ public final class RDBReader {
         let name = try wholeString()
         let value = try wholeString()
         if name.elementsEqual("keydb-subexpire-key".utf8) { expiringMemberCount += 1 }
-        // Some tools write thousands, and KeyDB one before each key. They are only informational.
+        // Keep only a few auxiliary fields, which are merely informational: some tools write thousands, and KeyDB
+        // writes one before each key.
         guard facts.count < 64, !name.starts(with: "mvcc-".utf8), !name.starts(with: "keydb-".utf8) else { return }
         facts.append((String(decoding: name, as: UTF8.self), String(decoding: value, as: UTF8.self)))
     }
@@ -237,7 +238,8 @@ public final class RDBReader {
         return length
     }
 
-    /// Nil for the encodings, whose number is in the low six bits.
+    /// Reads the length that begins with the byte `first`. Nil if that byte introduces a special string encoding, whose
+    /// number is in its low six bits.
     private func length(_ first: UInt8) throws(RDBFailure) -> UInt64? {
         switch first {
         case 0..<0x40: return UInt64(first)

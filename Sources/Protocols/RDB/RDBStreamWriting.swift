@@ -3,9 +3,9 @@ import A2Base
 import A2CRDT
 
 struct RDBStreamWriter {
-    /// By id.
+    /// The stream's entries, in the order of their ids.
     private var entries: [StreamEntry] = []
-    /// By name.
+    /// The cells that are not entries, in the order of their names.
     private var others: [(name: [UInt8], value: ByteView)] = []
     private var ledger = StreamLedger()
 
@@ -79,7 +79,7 @@ struct RDBStreamWriter {
         let limits = values(IdempotenceLimits.self, under: IdempotenceLimits.name).first?.1 ?? .ofRedis
         RDBString.append(length: limits.durationSeconds, to: &output)
         RDBString.append(length: limits.recordsMax, to: &output)
-        // Two regions may have recorded one idempotent id for two entries.
+        // Keep one record for each idempotent id, because two regions may have recorded the same id for two entries.
         var seen: Set<[UInt8]> = []
         let records = others.filter { $0.name.first == StreamName.idempotentOrder.rawValue }
             .compactMap { $0.name.withView(IdempotentAdd.init(orderName:)) }
@@ -99,7 +99,8 @@ struct RDBStreamWriter {
         output.append(rdb: counts.reduce(0) { $0 &+ $1.duplicates })
     }
 
-    /// Redis has one position per group. It goes before the first undelivered entry: some may repeat, none is lost.
+    /// The last delivered id of a group, and its count of entries read. Redis has only one position per group, so it is
+    /// put before the first undelivered entry: later entries may be delivered twice, but none is lost.
     private func position(of group: [UInt8], _ start: GroupStart) -> (StreamID, entriesRead: UInt64) {
         var progress = GroupProgress(epoch: start.epoch)
         for (_, known) in values(GroupProgress.self, under: StreamName.progress.prefix(group)) {

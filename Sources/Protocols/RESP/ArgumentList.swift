@@ -121,7 +121,8 @@ public struct ArgumentList: ~Copyable {
         }
     }
 
-    /// Drops the side bytes of dropped ranges. Both are stored in the same order.
+    /// Drops the bytes in the side buffer that no remaining range refers to. These are at its front, because the bytes
+    /// are stored in the order of their ranges.
     @inline(never)
     private mutating func trimSide() {
         var dropped = side.count

@@ -9,7 +9,8 @@ import A2Base
 public struct ReplyDemand: Sendable {
     /// Memory that the writer itself allocates.
     public let ownBytes: Int
-    /// Blocks that it keeps alive, each counted once. They cost nothing as long as they are the values of keys.
+    /// The bytes of the value blocks that the output keeps alive. They cost no extra memory as long as they are still
+    /// the values of keys.
     public let heldBytes: Int
     /// Bytes to send.
     public let outputBytes: Int
@@ -20,7 +21,8 @@ struct HeldBlocks {
     private(set) var bytes = 0
     private var tokens: Set<UInt> = []
 
-    /// Up to this size duplicates count twice, so that typical replies need no set.
+    /// Up to this total, a block that is spliced in twice is counted twice, so that typical replies need no set of
+    /// tokens.
     private static var untrackedBytesMax: Int { 1 << 20 }
 
     mutating func add(bytes count: Int, token: UInt) {

@@ -11,7 +11,8 @@ public struct OutputSegment: Equatable, Sendable {
     /// The address of the first byte: an integer, so that a segment may be handed between threads.
     let address: UInt
     public let count: Int
-    /// The owner uses it to release the block.
+    /// The value that is passed to a `release` closure when the segment is no longer needed, so that its block can be
+    /// released.
     public let token: UInt
 
     public var start: UnsafeRawPointer? { UnsafeRawPointer(bitPattern: address) }
@@ -85,7 +86,8 @@ extension ReplyWriter {
 
     public mutating func beginDeferredArray() -> DeferredLength { beginDeferred(.array) }
 
-    /// Reserves one digit. Most such replies are short; longer ones are moved once.
+    /// Begins an aggregate whose length `endDeferred` fills in later. It reserves one digit, because most such replies
+    /// are short; a longer one is moved once.
     public mutating func beginDeferred(_ kind: Aggregate) -> DeferredLength {
         let start = mark
         aggregate(kind, 0)
@@ -95,7 +97,7 @@ extension ReplyWriter {
     /// Sets the length: elements, or pairs for a map. End nested aggregates innermost first. No part of the aggregate
     /// may have been sent.
     public mutating func endDeferred(_ deferred: DeferredLength, count: Int) {
-        // The header may be missing.
+        // After an overflow the aggregate's header may never have been written.
         if hasOverflowed { return }
         let isFlatMap = deferred.kind == .map && protocolVersion < 3
         let said = UInt64(isFlatMap ? count * 2 : count)

@@ -23,7 +23,7 @@ public struct ReplyScanner {
     public private(set) var type: UInt8 = 0
     /// The reply read last was a null.
     public private(set) var isNull = false
-    /// Whether the bulk string has matched `expected` so far.
+    /// Whether the bulk string has so far matched the argument `expected` of `scan`.
     public private(set) var isAsExpected = true
     /// The reply read last is or contains an error, as that of EXEC may.
     public private(set) var containsError = false
@@ -34,7 +34,8 @@ public struct ReplyScanner {
 
     public init() {}
 
-    /// Scans from `at` and advances it. A value is compared with `expected`, if given.
+    /// Scans `bytes` from `at` up to `end`, and advances `at`. If `expected` is not nil, a bulk string is compared with
+    /// it; see `isAsExpected`.
     @inline(__always)
     public mutating func scan(
         _ bytes: UnsafePointer<UInt8>, _ at: inout Int, _ end: Int, expected: UnsafePointer<UInt8>?

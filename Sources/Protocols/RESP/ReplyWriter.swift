@@ -132,7 +132,7 @@ public struct ReplyWriter: ~Copyable {
     @inline(__always)
     public mutating func bulk(_ literal: StaticString) { bulk(ByteView(literal)) }
 
-    /// A null for nil.
+    /// Writes a bulk string, or a null if `bytes` is nil.
     public mutating func bulk(bytes: [UInt8]?) {
         if let bytes { bytes.withView { bulk($0) } } else { null() }
     }
@@ -186,7 +186,7 @@ public struct ReplyWriter: ~Copyable {
             lineEnd()
             return
         }
-        // No double takes 100 bytes: two digits of length, right-aligned once it is known.
+        // Write a placeholder of two digits for the length, and correct it afterwards. No double takes 100 bytes.
         let start = buffer.count
         buffer.append("$00\r\n")
         buffer.append(double: value)

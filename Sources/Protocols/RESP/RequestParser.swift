@@ -78,8 +78,8 @@ public struct RequestParser: ~Copyable {
     /// Whether a command has begun but not arrived whole, or was put back.
     public var isInsideCommand: Bool { argumentsLeft != 0 }
 
-    /// Whether this batch has executed a command. Only the first command of a batch can have arguments in blocks, because
-    /// the parser stops at the next large argument: from here on nothing needs them.
+    /// Whether this batch has parsed a whole command. If so, the blocks of large arguments are not needed once the
+    /// batch has run: only its first command can have any, because the parser stops at the next large argument.
     public var hasFinishedCommand: Bool { firstArgument > 0 }
 
     public mutating func next(
@@ -169,8 +169,8 @@ public struct RequestParser: ~Copyable {
         scanned = end
     }
 
-    /// The payload announced by `.largeBulk` is now in the connection's `block`, and the query buffer ends
-    /// where it began.
+    /// Continues after the connection has read the payload announced by `.largeBulk` into its `block`. The query buffer
+    /// must end where that payload began.
     public mutating func resumeAfterBlock(_ block: Int32, into list: inout ArgumentList) {
         precondition(block >= 0 && bulkLength > 0 && argumentsLeft > 0, "no bulk was waiting for block \(block)")
         list.append(ArgumentRange(offset: 0, count: bulkLength, block: block))
@@ -222,7 +222,8 @@ public struct RequestParser: ~Copyable {
         }
     }
 
-    /// Takes one argument in any state. Nil when it is complete.
+    /// Parses one argument, from any state. Returns nil when the argument is complete, and otherwise the outcome for
+    /// `next` to return.
     @inline(never)
     private mutating func argument(
         _ bytes: ByteView, _ list: inout ArgumentList, _ limits: borrowing ParserLimits
@@ -294,7 +295,8 @@ public struct RequestParser: ~Copyable {
     private mutating func fail(_ reason: ProtocolFailure) -> Outcome {
         failure = reason
         bulkLength = Self.failed
-        // Inside a command, so that the fast path does not take the offending bytes for a new one.
+        // Pretend to be inside a command, so that the fast path of `next` does not take the offending bytes for a new
+        // one.
         argumentsLeft = max(argumentsLeft, 1)
         return .failure(reason)
     }

@@ -12,7 +12,7 @@ public enum ClientSecurity {
         /// The SHA-256 of the only certificate that the server may present. It replaces the verification by a CA.
         var pinnedFingerprint: String?
 
-        /// `path` returns the file for the name of a flag.
+        /// `path` returns the value of the flag with that name, such as "cacert"; nil if it was not given.
         init(isInsecure: Bool, serverName: String?, path: (String) -> String?) {
             profile.verification = isInsecure ? .none : .always
             profile.authorityFile = path("cacert") ?? ""
@@ -31,7 +31,8 @@ public enum ClientSecurity {
             self.init(isInsecure: false, serverName: nil) { $0 == "cacert" ? authorityFile : nil }
         }
 
-        /// Only for a `Connection`, which checks the fingerprint before it sends anything.
+        /// Settings that accept only the certificate with this fingerprint. Use them only with a `Connection`, which
+        /// checks the fingerprint before it sends anything.
         public init(pinnedFingerprint: String) { self.pinnedFingerprint = pinnedFingerprint }
     }
 
@@ -49,12 +50,13 @@ public enum ClientSecurity {
     /// The TLS flags other than --tls, for a command line that a tool suggests.
     public static var givenFlags: [String] { state.withLock { $0.givenFlags } }
 
-    /// Once, before the first connection.
+    /// Takes the TLS flags from the command line. Call once, before the first connection.
     public static func adopt(_ arguments: ParsedArguments) throws(UsageError) {
         guard arguments.invoked.allFlags.contains(where: { $0.name == "tls" }),
             SharedFlags.encryption().contains(where: { arguments.has($0.name) })
         else { return }
-        // An unset shell variable must not select a default that verifies less, or something else.
+        // Reject an empty value, as from an unset shell variable. It would select a default that verifies less, or
+        // verifies something else.
         if let empty = ["sni", "cacert", "cacertdir", "cert", "cert-key"].first(where: { arguments.value($0) == "" }) {
             throw UsageError("--\(empty) is empty: give it a value, or leave it out")
         }
@@ -73,7 +75,7 @@ public enum ClientSecurity {
     }
 
     private static func namesEncryptedNode(_ arguments: ParsedArguments) -> Bool {
-        // The console's later operands are the arguments of a command.
+        // In the console only the first operand can name a node. The later ones are the arguments of a command.
         let operands = arguments.operands.prefix(arguments.invoked.stopsAtOperand ? 1 : .max)
         return (["uri", "node", "into"].flatMap(arguments.values) + operands).contains {
             (try? Endpoint(uri: $0))?.scheme == .encrypted

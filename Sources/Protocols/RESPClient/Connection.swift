@@ -26,7 +26,7 @@ public final class Connection {
     private let transport: Transport
     private var sorter = ReplySorter()
     private var pushes: [ReplyValue] = []
-    /// Polled during a wait, to cancel it.
+    /// Polled during each wait. If it returns true, the connection is closed, and the call throws `interrupted`.
     private let isGivenUp: () -> Bool
 
     /// Connects, performs the handshake and selects the database. With `mayBeUnauthenticated`, a missing password is
@@ -77,7 +77,7 @@ public final class Connection {
 
     public func close() { transport.close() }
 
-    /// Whether HELLO has named this version of Redis or a later one.
+    /// Whether the server's version in the reply to HELLO is at least this one. False if there was no such reply.
     public func isAtLeast(_ major: Int, _ minor: Int) -> Bool {
         let parts = (greeting?["version"]?.text ?? "").split(separator: ".").compactMap { Int($0) }
         return !parts.lexicographicallyPrecedes([major, minor])
@@ -128,7 +128,8 @@ public final class Connection {
             throw .interrupted
         }
         let left = deadline.map { max($0 - SystemClock.monotonicMilliseconds, 0) }
-        // The timeout is capped because a signal just after the `isGivenUp` check would not end the wait.
+        // Wait only briefly at a time, because a signal that arrives just after the `isGivenUp` check would not end the
+        // wait.
         var interests = [transport.interest]
         let outcome = Readiness.wait(
             &interests, timeoutMilliseconds: Int(min(left ?? .max, Self.attentionMilliseconds)))
@@ -143,7 +144,7 @@ public final class Connection {
 
     // MARK: Non-blocking calls
 
-    /// Call after an explicit AUTH succeeded.
+    /// Clears `needsAuthentication`. Call after an explicit AUTH has succeeded.
     public func hasAuthenticated() { needsAuthentication = false }
 
     /// For poll: call `receive` when it is readable.
@@ -158,7 +159,7 @@ public final class Connection {
     /// Bytes that wait to be sent.
     public var bytesWaiting: Int { transport.unsentByteCount }
 
-    /// Sends as much as the system takes now; the rest goes with `flush`.
+    /// Queues a command, and sends as much as the socket takes now. A later `flush` sends the rest.
     public func send(_ arguments: [[UInt8]]) throws(ClientError) {
         append(arguments)
         try flush()

@@ -18,7 +18,7 @@ struct ConnectionSetup {
         if !connection.needsAuthentication { try introduce(connection) }
     }
 
-    /// False when the server speaks RESP2 only.
+    /// Sends HELLO 3. Returns false if the connection has to continue in RESP2.
     private func hello(_ connection: Connection) throws(ClientError) -> Bool {
         let endpoint = connection.endpoint
         let answer = try reply(connection, endpoint.helloCommand(clientName: clientName))
@@ -75,7 +75,7 @@ struct ConnectionSetup {
             let answer = try reply(connection, ["SELECT", String(database)])
             if let error = answer.errorText { throw .refused("SELECT \(database) failed: \(error)") }
         }
-        // An older server would count the command among its errors.
+        // CLIENT SETINFO exists since Redis 7.2. An older server would count it among its errors.
         guard connection.isAtLeast(7, 2) else { return }
         _ = try reply(connection, ["CLIENT", "SETINFO", "LIB-NAME", "a2"])
         _ = try reply(connection, ["CLIENT", "SETINFO", "LIB-VER", Version.number])
@@ -95,7 +95,7 @@ extension Endpoint {
         return words
     }
 
-    /// For a server without HELLO; nil without a password.
+    /// The AUTH command with this endpoint's login, for a connection that does not use HELLO; nil without a password.
     public var authCommand: [String]? {
         guard let password else { return nil }
         return if let user { ["AUTH", user, password] } else { ["AUTH", password] }

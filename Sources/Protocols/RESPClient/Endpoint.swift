@@ -157,7 +157,7 @@ extension Endpoint: CustomStringConvertible {
 }
 
 extension String {
-    /// Avoids a dependency on Foundation.
+    /// The range of the first occurrence of `word`. It is written here to avoid a dependency on Foundation.
     fileprivate func firstRange(of word: String) -> Range<String.Index>? {
         var at = startIndex
         while at < endIndex {

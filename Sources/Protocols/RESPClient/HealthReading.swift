@@ -4,7 +4,8 @@ import A2OS
 import A2RESP
 
 extension NodeHealth {
-    /// The report of the node that was asked, and then those of its peers. A node that gives none is not healthy.
+    /// The report of the node that was asked, and then those of its peers. If the reply has none, the result is one
+    /// report with the warning `healthUnknown`.
     public static func all(in reply: ReplyValue, of name: String) -> [NodeHealth] {
         let reports = (reply["nodes"]?.elements ?? []).prefix(entriesMax).map { NodeHealth($0.fields) }
         if !reports.isEmpty { return reports }
@@ -26,7 +27,8 @@ extension NodeHealth {
     }
 }
 
-/// One line. Blanks stay as they are, because a suggested command may quote them.
+/// The reply's text on one line, with control characters escaped. Spaces stay as they are, because a suggested command
+/// may have them inside quotes.
 private func printable(_ reply: ReplyValue?) -> String {
     let text: String = reply?.text ?? ""
     let parts: [Substring] = text.split(whereSeparator: { $0.isWhitespace && $0 != " " })

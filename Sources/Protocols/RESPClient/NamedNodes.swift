@@ -23,7 +23,8 @@ public struct NamedNodes: Sendable {
     ]
 
     private var colours: [String: NodeColour] = [:]
-    /// Reported only when the connection is used, since one file may list connections of several people.
+    /// The error in each connection's definition, by name. It is reported only when that connection is used, since one
+    /// file may list the connections of several people.
     private var failures: [String: String] = [:]
     public private(set) var endpoints: [Endpoint] = []
 
@@ -33,7 +34,7 @@ public struct NamedNodes: Sendable {
 
     public func find(_ name: String) -> Endpoint? { endpoints.first { $0.name == name } }
 
-    /// Also matches by address.
+    /// The colour of the saved connection with this endpoint's name, or else of one with its address.
     public func colour(of endpoint: Endpoint) -> NodeColour? {
         colours[endpoint.label]
             ?? endpoints.filter { $0.description == endpoint.description }.compactMap { colours[$0.label] }.first
@@ -57,7 +58,7 @@ public struct NamedNodes: Sendable {
         return try Endpoint(uri: text)
     }
 
-    /// The server that -h and -p name. If a saved connection leads there, it has the login and the TLS settings.
+    /// The server that -h and -p name. If a saved connection has that address, its login and TLS settings are used.
     public func endpoint(host: String?, port: UInt16?) throws(ClientError) -> Endpoint {
         let given = Endpoint(host: host ?? "127.0.0.1", port: port ?? Endpoint.portDefault)
         let hosts = host.map { [$0] } ?? ["127.0.0.1", "localhost", "::1"]
@@ -129,7 +130,7 @@ public struct NamedNodes: Sendable {
         switch (key, member.value) {
         case ("insecure", .boolean(let isOn)): fields[key] = isOn ? "yes" : nil
         case ("insecure", _): throw .usage("\(place) is neither true nor false")
-        // An empty value must not select a default that verifies less, or something else.
+        // Reject an empty value, which would select a default that verifies less, or verifies something else.
         case (_, .text("")): throw .usage("\(place) is empty")
         case (_, .text(let text)): fields[key] = text
         default: throw .usage("\(place) is not a string")

@@ -8,7 +8,7 @@ public struct PeerReading: Equatable, Sendable {
     public var replica = 0
     public var name = ""
     public var region = ""
-    /// Its peer port.
+    /// The address of the peer's peer port.
     public var address = ""
     public var clientAddress = ""
     public var membership = "member"
@@ -36,7 +36,7 @@ public struct PeerReading: Equatable, Sendable {
     /// At least one direction carries data.
     public var isConnected: Bool { outgoing == .up || incoming.isOpen }
     public var isUp: Bool { outgoing == .up && incoming.isOpen }
-    /// The failure detector has given up on it.
+    /// Whether the failure detector considers the peer dead.
     public var isGivenUp: Bool { health == "dead" }
 
     /// Every entry, including the earlier replica ids of a node, whose links are down for ever.
@@ -44,7 +44,8 @@ public struct PeerReading: Equatable, Sendable {
         (reply.elements ?? []).compactMap { PeerReading($0.fields, sanitize) }
     }
 
-    /// One entry for each node id.
+    /// One entry for each node id, ascending. Among the replica ids of one node it prefers a present one, then the one
+    /// with more links.
     public static func current(among peers: [PeerReading]) -> [PeerReading] {
         func rank(_ peer: PeerReading) -> (Int, Int, Int) {
             (peer.isPresent ? 1 : 0, [peer.outgoing, peer.incoming].count { $0 != .down }, peer.replica)

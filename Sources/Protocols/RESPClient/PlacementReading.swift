@@ -18,9 +18,10 @@ public struct PlacementReading: Sendable {
         public let home: Int?
         public let planned: [Int]
         public let liveCopies: Int
-        /// By node id, without the nodes whose holding is unknown.
+        /// The partition's phase on each node, by node id. Nodes whose holding is unknown have no entry.
         public let phases: [Int: HoldingPhase]
-        /// The reason why a move of the node that replied waits, with the nodes if they are known.
+        /// Why the replying node's move of this partition is waiting, and for which nodes if they are known; nil if no
+        /// move waits.
         public let wait: (reason: String, nodes: [Int])?
     }
 
@@ -30,10 +31,10 @@ public struct PlacementReading: Sendable {
     public let region: String
     public let copies: Int
     public let members: [Member]
-    /// All of them, in order.
+    /// All partitions, indexed by their number.
     public let partitions: [Partition]
 
-    /// Nil for any other reply.
+    /// Nil if the reply is not a valid reply to A2.PLACEMENT.
     public init?(_ reply: ReplyValue) {
         func number(_ value: ReplyValue?) -> Int? { value?.integer.flatMap { 0...65_535 ~= $0 ? Int($0) : nil } }
         func numbers(_ value: ReplyValue?) -> [Int] { (value?.elements ?? []).compactMap(number) }
@@ -62,8 +63,8 @@ public struct PlacementReading: Sendable {
         }
     }
 
-    /// The members that have a partition's data, in the order in which to try them: those that are up, the home, the
-    /// replying node's region.
+    /// The members that have a partition's data, in the order in which to try them: first those that are up, and among
+    /// equals the home, then those in the replying node's region.
     public func holders(of partition: Int) -> [Member] {
         let row = partitions[partition]
         func rank(_ member: Member) -> (Int, Int, Int, Int) {
@@ -78,7 +79,8 @@ public struct PlacementReading: Sendable {
 }
 
 extension PartitionSet {
-    /// The partitions whose data a node has, from the field a2_partition_phases of its INFO. All if there is none.
+    /// The partitions whose data a node has, from the field a2_partition_phases of its INFO. All partitions if that
+    /// field is missing or malformed.
     public init(phaseLetters: String?) {
         guard let letters = phaseLetters.map({ [Character]($0) }), letters.count == Slots.partitionCount else {
             self = .all

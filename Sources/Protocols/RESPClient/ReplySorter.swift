@@ -12,7 +12,8 @@ struct ReplySorter {
         case monitor
         /// RESET ends subscriptions and MONITOR.
         case reset
-        /// One per named channel; without names, one per subscription, but at least one.
+        /// The confirmations of a SUBSCRIBE-like command that are still to come: one per named channel or, without
+        /// names, one per subscription, but at least one.
         case confirmations(Int)
     }
 
@@ -126,7 +127,8 @@ struct ReplySorter {
         "subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe",
     ]
 
-    /// The first word of a possible message.
+    /// The first word of a value that has the shape of a pub/sub message, such as "message" or "subscribe"; nil for any
+    /// other value.
     private func messageKind(_ value: ReplyValue) -> String? {
         switch value {
         case .push(let elements): return elements.first?.text

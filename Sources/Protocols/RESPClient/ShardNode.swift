@@ -26,7 +26,7 @@ public struct ShardNode: Sendable, Equatable {
         }
     }
 
-    /// Redis writes IPv6 addresses without brackets.
+    /// Puts brackets around the host of "host:port" if it is an IPv6 address, which Redis writes without them.
     public static func bracketed(_ address: Substring) -> String {
         guard let colon = address.lastIndex(of: ":"), address[..<colon].contains(":") else { return String(address) }
         return "[\(address[..<colon])]\(address[colon...])"
@@ -34,8 +34,8 @@ public struct ShardNode: Sendable, Equatable {
 }
 
 extension Endpoint {
-    /// Another node that this one has named as "host:port", with the same credentials. A loopback address means the
-    /// machine of this node.
+    /// The endpoint of another node whose "host:port" this server has reported, with the same credentials; nil if the
+    /// address is invalid. A loopback address is replaced by this server's host.
     public func sibling(_ address: String) -> Endpoint? {
         guard !address.isEmpty, let parsed = try? Endpoint(uri: address) else { return nil }
         let isBeside = Self.isLoopback(parsed.host) && !Self.isLoopback(host) && socketPath == nil

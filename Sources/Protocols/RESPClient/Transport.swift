@@ -173,7 +173,7 @@ public final class Transport {
         }
     }
 
-    /// Moves the bytes that `fill` has read and no reply has consumed.
+    /// Moves the bytes that `fill` has read, and no reply has consumed, to the end of `buffer`.
     public func takeInput(into buffer: inout ByteBuffer) {
         buffer.append(incoming.view)
         incoming.removeAll()

@@ -1,11 +1,12 @@
-/// Lets a thread of the node write `ClusterRecords`, in the way in which this module writes its own.
+/// Lets other threads of the node write `ClusterRecords` through the direct client that this module uses for its own
+/// writes.
 import A2Commands
 import A2Execution
 import A2NodeState
 import A2OS
 
 extension MigrationHost {
-    /// Does nothing while the node cannot write.
+    /// Writes these fields of `ClusterRecords`. Does nothing while the node cannot write.
     public func store(_ records: ClusterRecords) {
         guard mayWrite(SystemClock.wallMilliseconds) else { return }
         let client = client(replaysPrimary: false)

@@ -28,12 +28,14 @@ public struct HostLocking: PartitionLocking {
 }
 
 public struct KeyspaceAccess: Sendable {
-    /// Waits for the answer. Nil if none came within strong-timeout.
+    /// Sends a call to the owner of a strong keyspace, and waits for the answer. Nil if none came within
+    /// strong-timeout.
     public let callOwner: @Sendable (OwnerCall) -> [UInt8]?
     /// Wakes the event loops, and returns the `KeyspaceRegistry.generation` that all of them follow.
     public let followedGeneration: @Sendable () -> UInt64
     public let requestSync: @Sendable () -> Void
-    /// The reply is a status or an error, with its `+` or `-`.
+    /// Submits a request such as the creation or the release of a keyspace. `reply` gets a status or an error, with its
+    /// `+` or `-`.
     public var submit: @Sendable (KeyspaceRequest, _ reply: @escaping @Sendable (String) -> Void) -> Void = { _, _ in }
 
     public init(
@@ -54,7 +56,7 @@ public struct MigrationHost: Sendable {
     public let keyspaces: KeyspaceAccess
     let clients: ReplicationClients
     let nextClientID: @Sendable () -> UInt64
-    /// For files that exist only while they are open.
+    /// The directory for temporary files, which exist only while they are open.
     let spoolDirectory: String
     /// False while the log cannot take writes stamped at this time, and once the process is stopping.
     public let mayWrite: @Sendable (_ unixMilliseconds: Int64) -> Bool
@@ -101,9 +103,11 @@ public struct MigrationHost: Sendable {
 
     func isDurable(_ position: UInt64) -> Bool { node.backlog.log == nil || node.isOnDisk(position) }
 
-    /// Takes the next steps of a pledge. Returns the versions of `partitions` once they may be reported.
+    /// Takes the next steps of a pledge. Returns the version vectors of `partitions` once they may be reported, and nil
+    /// until then.
     ///
-    /// The log reports positions of its own writes only, so `writeRecord` has to append one after the frames of the peers.
+    /// The log reports as durable only the positions of this node's own writes, so `writeRecord` has to append such a
+    /// write after the frames of the peers.
     public func advance(
         _ pledge: inout Pledge, of partitions: PartitionSet, _ client: DirectClient<HostLocking>,
         isPrepared: () -> Bool, writeRecord: () -> Void
@@ -144,8 +148,8 @@ public struct MigrationHost: Sendable {
 }
 
 extension DirectClient {
-    /// Like `visit`, but sets the clock under the partition's lock, so that it is no earlier than an expiry that was
-    /// announced.
+    /// Like `visit`, but sets the client's clock under the partition's lock, so that its time is not before that of an
+    /// expiry already announced in the partition.
     public func visitNow(_ partition: Int, _ body: (PartitionVisit) -> Void) {
         visit(partition) { visit in
             setClock(SystemClock.wallMilliseconds)

@@ -1,4 +1,5 @@
-/// The links to Redis replicas and to the followed primaries, for CLIENT LIST and CLIENT KILL. No event loop has them.
+/// The links to Redis replicas and to the followed primaries. They belong to no event loop, so they are listed here for
+/// CLIENT LIST and CLIENT KILL.
 import A2Base
 import A2Commands
 import A2NodeState
@@ -31,7 +32,7 @@ public final class ReplicationClient: Sendable {
 
     func noteInput() { lastInput.store(SystemClock.monotonicMilliseconds, ordering: .relaxed) }
 
-    /// The link's thread closes it before it uses the socket again.
+    /// Marks the link as killed. Its thread closes the socket before it would use it again.
     public func kill() { killed.store(true, ordering: .relaxed) }
 
     var isKilled: Bool { killed.load(ordering: .relaxed) }

@@ -2,7 +2,8 @@
 import A2CIntrinsics
 
 public enum Activity {
-    /// Returns the argument for `endCommand`, since a script or a transaction runs commands within its own.
+    /// Notes the command in this `row` of the command table. Returns the enclosing command, to be passed to
+    /// `endCommand`, since a script or a transaction runs commands within its own.
     @inline(always)
     public static func beginCommand(row: Int) -> Int {
         exchange(&a2_current_activity().pointee.command, with: row &+ 1)

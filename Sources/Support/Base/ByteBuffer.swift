@@ -11,8 +11,8 @@ public struct ByteBuffer: ~Copyable {
     public private(set) var head = 0
     /// Bytes from `head` to `tail` are readable.
     public private(set) var tail = 0
-    /// The offset from `head` of earlier bytes, for formats with back-references. Negative if unset, and after any
-    /// removal.
+    /// An offset from `head` at which an encoder has marked earlier bytes, to refer back to them. Negative if unset;
+    /// any removal of bytes unsets it.
     public var bookmark = -1
 
     public init(capacity: Int = 256) {

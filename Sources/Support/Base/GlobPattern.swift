@@ -58,7 +58,8 @@ public struct GlobPattern {
 
     // MARK: segments
 
-    /// Advances both indexes past the segment, or past the element that fails.
+    /// Whether the segment at `at` matches the text at `textAt`. Both advance past the match, or to just after the
+    /// pattern's element that fails.
     @inline(__always)
     private func matchSegment(_ at: inout Int, _ text: ByteView, _ textAt: inout Int) -> Bool {
         while at < pattern.count, !isStar(at) {

@@ -14,7 +14,8 @@ public enum HoldingPhase: UInt8, CaseIterable, Sendable {
 
     public var isHeld: Bool { self != .absent }
     public var takesClients: Bool { self == .serving || self == .confirmed }
-    /// The node's fences and cuts hold for the partition, so its state can be another node's base.
+    /// Whether the node's fences and its stable and settle cuts are valid for this partition, so that its state can be
+    /// another node's base.
     public var isComplete: Bool { self == .confirmed || self == .leaving }
 
     /// The copy has all earlier writes, so a tool may read it.

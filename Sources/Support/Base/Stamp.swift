@@ -87,7 +87,8 @@ public struct Stamp: Hashable, Comparable, Sendable {
 
     @inlinable public var isZero: Bool { rawValue == 0 }
 
-    /// The highest stamp of any replica at this tick. Converts a fence into a cut.
+    /// The highest stamp that any replica could issue at this tick, so that a comparison with it includes all of the
+    /// tick's writes. This converts a fence into a cut. Zero stays zero.
     @inlinable public var asCut: Stamp { isZero ? self : Stamp(rawValue: rawValue | 1023) }
 
     @inlinable

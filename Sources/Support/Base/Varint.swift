@@ -68,7 +68,8 @@ public struct ByteReader {
     public private(set) var isValid = true
     /// The highest stamp read so far, to check how far the input is ahead of the clock.
     public private(set) var latestStamp = Stamp.zero
-    /// The counterpart of `ByteBuffer.bookmark`.
+    /// The offset of earlier bytes to which later ones may refer back, as with `ByteBuffer.bookmark`; negative if
+    /// unset.
     public var bookmark = -1
 
     public init(_ bytes: ByteView) { self.bytes = bytes }

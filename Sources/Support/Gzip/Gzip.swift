@@ -22,7 +22,8 @@ public enum Gzip {
         }
     }
 
-    /// The start of the contents, if the input is cut off or they exceed `bytesMax`. Nil for anything but gzip.
+    /// Decompresses `bytes`; nil unless they are valid gzip. If the input is cut off or the contents exceed `bytesMax`,
+    /// the result has only their start, and `isWhole` is false.
     public static func decompressed(_ bytes: [UInt8], bytesMax: Int) -> (bytes: [UInt8], isWhole: Bool)? {
         guard bytes.starts(with: [0x1F, 0x8B]) else { return nil }
         var stream = z_stream()

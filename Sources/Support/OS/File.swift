@@ -120,7 +120,7 @@ public enum RawFile {
         }
     }
 
-    /// The mapping stays valid: its pages are mapped again when they are read.
+    /// Removes the pages of a mapped file from resident memory. The mapping stays valid, and a read brings them back.
     public static func releasePages(_ base: UnsafePointer<UInt8>, length: Int) {
         // A simulated mapping is the only copy of its bytes.
         if simulated == nil { _ = a2_advise_unneeded(UnsafeMutableRawPointer(mutating: base), length) }
@@ -141,7 +141,7 @@ extension Files {
         path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
     }
 
-    /// For a file that holds a password.
+    /// The first line of a file, without its line end. For a file that holds a password.
     public static func firstLine(of path: String) throws(SystemError) -> String {
         let line = try read(path).prefix { $0 != 0x0A }
         return String(decoding: line.last == 0x0D ? line.dropLast() : line, as: UTF8.self)

@@ -126,7 +126,8 @@ public final class HugePages: @unchecked Sendable {
     /// MEMORY PURGE: returns all free memory to the system.
     public func purgeAll() { while returnPiece(keepingBytes: 0) {} }
 
-    /// Returns the end of the largest free span, within one huge page. False if nothing is left to return.
+    /// Gives the system the end of the largest free span, within one huge page. False if at most `keepingBytes` are
+    /// free.
     private func returnPiece(keepingBytes: Int) -> Bool {
         lock.lock()
         defer { lock.unlock() }
@@ -146,7 +147,8 @@ public final class HugePages: @unchecked Sendable {
         return true
     }
 
-    /// A system page that the range covers only in part stays, because the kernel would erase the neighbour's part too.
+    /// Gives the range's memory back to the system. A system page that the range covers only in part stays, because the
+    /// kernel would erase the neighbour's part too.
     public static func returnPages(at base: UnsafeMutableRawPointer, bytes: Int, systemPageBytes: Int? = nil) {
         let unit = systemPageBytes ?? a2_page_bytes()
         let offset = roundUp(Int(bitPattern: base), to: unit) - Int(bitPattern: base)

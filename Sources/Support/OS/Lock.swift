@@ -71,14 +71,16 @@ import Synchronization
             if word.exchange(0, ordering: .releasing) == 2 { wakeOne() }
         }
 
-        /// Unlocks, and gives a sleeping thread the time to wake: a caller that locks again at once would starve it.
+        /// Unlocks, and pauses briefly if another thread is waiting: a caller that locks again at once would starve
+        /// that thread.
         public borrowing func handOver() {
             guard word.exchange(Self.free, ordering: .releasing) == Self.contended else { return }
             wakeOne()
             if let simulated { simulated.sleep(microseconds: 50) } else { usleep(50) }
         }
 
-        /// Asks `givesUp` every few milliseconds while it waits. Returns whether it has the lock.
+        /// Locks, unless `givesUp` returns true, which is asked every few milliseconds of waiting. Returns whether it
+        /// has the lock.
         @inline(never)
         public borrowing func lock(unless givesUp: () -> Bool) -> Bool {
             if spin() { return true }

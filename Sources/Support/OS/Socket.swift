@@ -23,8 +23,8 @@ public enum Socket {
         return Descriptor(owning: try check(listener, "listen on \(name):\(port)"))
     }
 
-    /// The same for an address of the bind option. With a leading '-' it is optional, and the result is nil if it is
-    /// unavailable. The caller owns the descriptor.
+    /// Like `listen(address:port:)`, for an address of the bind option. With a leading '-' the address is optional, and
+    /// the result is nil if it is unavailable. The caller owns the descriptor.
     public static func listen(
         binding address: String, port: UInt16, backlog: Int
     ) throws(SystemError) -> Int32? {

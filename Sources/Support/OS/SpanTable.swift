@@ -14,7 +14,7 @@ enum SpanSize {
         index < 4 ? index + 1 : (index & 3 + 5) << ((index >> 2) - 1)
     }
 
-    /// The smallest size that holds `pages`.
+    /// The index of the smallest span size that holds `pages`.
     static func index(_ pages: Int) -> Int {
         if pages <= 4 { return pages - 1 }
         let doubling = Int.bitWidth - 1 - (pages - 1).leadingZeroBitCount
@@ -22,7 +22,8 @@ enum SpanSize {
         return (doubling - 1) * 4 + quarter
     }
 
-    /// The largest size that fits into `pages`: the list a free span goes to.
+    /// The index of the largest span size that fits into `pages`, which selects the free list for a span of that
+    /// length.
     static func indexBelow(_ pages: Int) -> Int {
         let above = index(pages)
         return above < count && Self.pages(above) == pages ? above : min(above, count) - 1

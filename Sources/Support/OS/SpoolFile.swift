@@ -31,7 +31,8 @@ public final class SpoolFile {
         count += done
     }
 
-    /// The caller gives the bytes to `RawFile.unmap`. They outlast this object.
+    /// Maps the file's contents; nil on failure. The mapping outlasts this object, and the caller passes it to
+    /// `RawFile.unmap`.
     public func map() -> ByteView? {
         var error: Int32 = 0
         return RawFile.map(file, length: count, error: &error).map { ByteView(start: $0, count: count) }

@@ -27,13 +27,13 @@ public final class Subprocess {
         id = try check(a2_start_child(program, words, variables, &setup), "run \(program)")
     }
 
-    /// Nil while it runs or is stopped. 128 plus the signal's number if a signal ended it.
+    /// The exit status, or 128 plus the signal's number if a signal ended the program. Nil while it runs or is stopped.
     public var exitStatus: Int32? { reap(waits: false) }
 
     @discardableResult
     public func wait() -> Int32 { reap(waits: true) ?? -1 }
 
-    /// Does nothing once the exit has been seen, because the id may belong to another process by then.
+    /// Sends a signal, unless the exit has been seen, because the id may belong to another process by then.
     private func signal(_ number: Int32) { if status == nil { _ = Glibc.kill(id, number) } }
 
     public func pause() { signal(SIGSTOP) }
@@ -58,7 +58,7 @@ public final class Subprocess {
 /// pipe open with `lease`, so the removal starts only after the last of them has ended.
 public final class ScratchDirectory {
     public let path: String
-    /// For `keeping` of a `Subprocess`.
+    /// The write end of the pipe. Pass it as `keeping` to a `Subprocess`, so that the directory outlasts that child.
     public private(set) var lease: Int32 = -1
     private var remover: Subprocess?
 

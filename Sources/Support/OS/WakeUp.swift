@@ -28,7 +28,8 @@ public final class WakeUp: Sendable {
     @inline(__always)
     public var isPending: Bool { pending.load(ordering: .acquiring) }
 
-    /// Waits for this signal only, and leaves it for `clear`.
+    /// Waits until this wake-up is signalled or the timeout passes, without watching a poller. The signal stays pending
+    /// until `clear`.
     public func wait(timeoutMilliseconds: Int) {
         if simulated == nil {
             _ = a2_eventfd_await(descriptor, Int32(clamping: timeoutMilliseconds))

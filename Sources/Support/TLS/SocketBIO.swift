@@ -7,7 +7,7 @@ struct SocketBIO {
     var readsSocket = true
     /// The last read from the socket during the current OpenSSL call was short.
     private(set) var isDrained = false
-    /// This call's negated errno, or 0.
+    /// The negated errno of a socket call that failed during the current OpenSSL call, or 0.
     private(set) var error = 0
     private var hasEnded = false
     /// This call's remaining read budget. Records without data, such as key updates, must not stall the loop.

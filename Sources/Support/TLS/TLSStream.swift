@@ -59,7 +59,8 @@ public final class TLSStream {
 
     public var isEstablished: Bool { SSL_is_init_finished(session) == 1 }
 
-    /// Positive once the handshake is complete. `send` and `receive` also advance it.
+    /// Advances the handshake. Returns a positive number once it is complete, otherwise 0 at the end of the stream or a
+    /// negated errno. `send` and `receive` also advance it.
     public func shakeHands() -> Int {
         transport.pointee.beginCall()
         return outcome(SSL_do_handshake(session))
@@ -81,7 +82,8 @@ public final class TLSStream {
         return total
     }
 
-    /// Returns the input that OpenSSL has buffered, which poll does not report.
+    /// Appends to `buffer` the input that OpenSSL has buffered, which poll does not report. It does not read the
+    /// socket.
     public func takeBuffered(into buffer: inout ByteBuffer) {
         transport.pointee.readsSocket = false
         defer { transport.pointee.readsSocket = true }

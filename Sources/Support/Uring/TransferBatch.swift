@@ -47,7 +47,8 @@ public final class TransferBatch {
         count += 1
     }
 
-    /// Passes each result, a count or a negated errno, in the order of the transfers. `finish` must add none.
+    /// Runs the transfers and empties the batch. `finish` gets each result, a count or a negated errno, in the order of
+    /// the transfers, and must not add new ones.
     @inline(__always)
     public func run(finish: (_ tag: Int, _ result: Int) -> Void) {
         guard count > 0 else { return }

@@ -92,7 +92,8 @@ public enum BackupMain {
         return change
     }
 
-    /// The nodes begin their backups at different moments, and only a time that all cover can be restored.
+    /// Waits until every node's backup covers a common time. The nodes begin their backups at different moments, and
+    /// only a time that all cover can be restored.
     private static func awaitCommonTime(_ session: ClusterSession, _ tool: Tool) throws {
         func statuses() throws -> [MemberRecordStatus] { try session.members.compactMap(session.status) }
         func shipped(_ status: MemberRecordStatus) -> Int64 { status.reply["backup-shipped-ms"]?.integer ?? 0 }

@@ -7,7 +7,8 @@ import A2Options
 public enum InitialImport {
     private static func exists(_ path: String) -> Bool { Files.permissions(path) != nil }
 
-    /// Throws if Redis has left data that this node cannot import by itself.
+    /// Whether a dump of Redis must be imported first. Throws if Redis has left data that this node cannot import by
+    /// itself.
     public static func isNeeded(_ settings: Settings) throws(SettingsError) -> Bool {
         let directory = settings.text(.dataDir)
         let isEphemeral = settings.flag(.ephemeral)

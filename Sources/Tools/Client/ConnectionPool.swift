@@ -14,7 +14,8 @@ final class Request: Sendable {
     let onlyReads: Bool
     /// On the monotonic clock.
     let deadlineMilliseconds: Int64
-    /// For a subscription, which lasts until it is cancelled: called with nil once it is confirmed, then with messages.
+    /// Nil unless the request is a subscription, which lasts until it is cancelled. Called with nil once the node has
+    /// confirmed the subscription, and then with each message.
     let listener: (@Sendable (Message?) -> Void)?
     let isCancelled = Atomic(false)
     private let continuation = Guarded<CheckedContinuation<Outcome, Never>?>(nil)
@@ -48,7 +49,7 @@ final class ConnectionPool: Sendable {
 
     private let nodes: NodeList
     private let threadsMax: Int
-    /// Nil unless this pool is dedicated.
+    /// The pool whose `dedicated()` created this one; nil for an ordinary pool.
     private let parent: ConnectionPool?
     private let state = Guarded(State())
 
@@ -58,8 +59,8 @@ final class ConnectionPool: Sendable {
         self.parent = parent
     }
 
-    /// Creates a pool with one connection that keeps its state and is never replaced. Its calls end when this pool
-    /// closes.
+    /// Creates a pool with one connection that keeps its state and is never replaced. The new pool's calls fail once
+    /// `self` is closed.
     func dedicated() -> ConnectionPool { ConnectionPool(nodes, threadsMax: 1, parent: self) }
 
     private var isClosed: Bool { state.withLock { $0.isClosed } || parent?.isClosed == true }

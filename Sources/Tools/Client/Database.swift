@@ -146,7 +146,8 @@ public final class Database: Sendable {
     }
 
     /// Returns up to `limit` strings in the byte order of their keys, from `start` to just before `end`, within the
-    /// keyspace of `start`. Without `end` it continues to the end of that keyspace. Each thousand keys are one read.
+    /// keyspace of `start`. Without `end` it continues to the end of that keyspace. Keys are fetched in separate reads
+    /// of up to 1000, so a longer result is not one snapshot.
     public func scan(
         from start: Bytes, to end: Bytes? = nil, limit: Int = 100, reversed: Bool = false, mode: ReadMode = .consistent
     ) async throws -> [Entry] {

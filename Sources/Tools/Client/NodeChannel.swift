@@ -42,7 +42,8 @@ final class NodeChannel {
     private var request: Request?
 
     private static let pauseMilliseconds = 100
-    /// The effect of these commands on a connection must not reach the next caller.
+    /// Commands that change the state of a connection. That state must not leak to the next call that uses the
+    /// connection.
     private static let statefulCommands: Set = [
         "A2.CONSISTENCY", "A2.READ", "AUTH", "CLIENT", "HELLO", "MONITOR", "PSUBSCRIBE", "QUIT", "READONLY", "RESET",
         "SELECT", "SSUBSCRIBE", "SUBSCRIBE", "WATCH",
@@ -124,10 +125,12 @@ final class NodeChannel {
         return fresh
     }
 
-    /// The node's error, if it has run none of the commands for a reason that another node may not have.
+    /// The node's error if it refused every command without effect, as with LOADING, so that another node may be tried.
+    /// Otherwise nil, and always nil for a request with scripts.
     private func refusal(in replies: [ReplyValue]) -> String? {
         let codes = ["LOADING", "NOQUORUM", "TRYAGAIN", "READONLY"]
-        // MULTI's own OK and QUEUED have no effect either.
+        // In a transaction that failed, only the errors are examined, because the replies OK and QUEUED imply no
+        // change.
         let outcomes = replies.last?.isError == true && isTransaction ? replies.filter(\.isError) : replies
         let texts = outcomes.map { $0.errorText ?? "" }.filter { $0 != Self.abortedText }
         let isRefused = texts.allSatisfy { text in
@@ -148,7 +151,8 @@ final class NodeChannel {
             && names.count(where: ["EXEC", "DISCARD", "RESET"].contains) == 1
     }
 
-    /// A script can write and then reply with any error.
+    /// Whether the request has EVAL or FCALL. A script can write and then reply with any error, so its error does not
+    /// prove that nothing changed.
     private var runsScripts: Bool { names.contains { $0.hasPrefix("EVAL") || $0.hasPrefix("FCALL") } }
 
     private var changesState: Bool {

@@ -15,7 +15,8 @@ public enum Operation: Hashable, Sendable {
     case compareAndSwap(from: Int64, to: Int64)
     /// Returns the new value.
     case increment
-    /// Returns the whole queue. With only its length, the order of pushes would stay open until their pops.
+    /// Returns the whole queue. If it returned only the length, the order of pushes would stay undetermined until their
+    /// pops.
     case push(Int64)
     /// Returns the element, or nothing after the timeout.
     case pop
@@ -32,7 +33,7 @@ public struct Call: Sendable {
         case unknown
     }
 
-    /// The calls of one client do not overlap, unless their outcome is unknown.
+    /// The client that made the call. The calls of one client do not overlap, unless their outcome is unknown.
     public let client: Int
     public let operation: Operation
     public let startNanoseconds: Int64

@@ -21,7 +21,7 @@ public struct OrderSearch {
     private let kind: ObjectKind
     /// For each client, its answered calls in order.
     private let answered: [[Call]]
-    /// In the order of their starts.
+    /// The calls whose outcome is unknown, in the order of their starts.
     private let unknown: [Call]
 
     public init(_ kind: ObjectKind, _ calls: [Call]) {
@@ -50,7 +50,8 @@ public struct OrderSearch {
             if ordered > longest.ordered { longest = (configuration, ordered) }
             guard visited.count <= configurationsMax else { return .undecided }
             let next = nextCalls(of: configuration)
-            // An observation that fits now loses nothing by coming first, so no other order has to be tried.
+            // A call that changes nothing and fits the current state can always be ordered first, so no other order has
+            // to be tried.
             let fitting = next.last { $0.call.isObservation && !configuration.state.successors(after: $0.call).isEmpty }
             if let fitting {
                 var successor = configuration

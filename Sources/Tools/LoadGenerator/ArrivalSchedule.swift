@@ -49,7 +49,8 @@ struct ArrivalSchedule {
     private let arrival: Arrival
     private let shares: Double
     private var step = 0
-    /// All in nanoseconds since the run's beginning.
+    /// In nanoseconds: the end of the current step since the run's beginning, the mean interval between requests, and
+    /// the time of the next request since the run's beginning.
     private var stepEnd: Double
     private var interval: Double
     private(set) var next: Double

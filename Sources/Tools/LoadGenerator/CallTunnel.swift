@@ -71,7 +71,8 @@ final class CallTunnel {
         return command.elements?.compactMap(\.bytes)
     }
 
-    /// Also call it when the socket becomes writable.
+    /// Receives the replies, translated to RESP, as `Socket.receive` does. It also sends pending output, so call it
+    /// when the socket becomes writable too.
     func receive(into bytes: UnsafeMutablePointer<UInt8>, count: Int) -> Int {
         var result = count
         while result == count {
@@ -104,7 +105,8 @@ final class CallTunnel {
         }
     }
 
-    /// Returns a negated errno if the connection is lost.
+    /// Sends as much pending output as the socket takes. Returns a negated errno if the connection is lost; otherwise
+    /// nil.
     private func flush() -> Int? {
         session.send(into: &unsent, bytesMax: .max)
         while !unsent.isEmpty {

@@ -44,7 +44,7 @@ public struct CommandTemplate: Sendable, Equatable {
         if commands.isEmpty { throw Malformed(description: "there is no command to send") }
     }
 
-    /// In upper case.
+    /// The name of each command, in upper case.
     public var commandNames: [String] {
         commands.map { arguments in
             guard case .text(let bytes)? = arguments.first?.first else { return "" }

@@ -33,7 +33,7 @@ public struct Histogram: Sendable, Equatable {
     public var isEmpty: Bool { totalCount == 0 }
     public var minimum: Int64 { isEmpty ? 0 : smallest }
     public var maximum: Int64 { largest }
-    /// From the values themselves, not from their buckets.
+    /// The exact mean, computed from the values themselves and not from their buckets.
     public var mean: Double { isEmpty ? 0 : Double(sum) / Double(totalCount) }
 
     @inline(__always)

@@ -10,7 +10,7 @@ public enum KeyDistribution: Sendable, Equatable {
     case latest
     /// In order, wrapping around.
     case sequential
-    /// A part of the keys gets a part of the requests.
+    /// The fraction `keys` of the keys gets the fraction `requests` of the requests.
     case hotspot(keys: Double, requests: Double)
 
     public init?(_ text: String) {
@@ -42,7 +42,8 @@ struct KeyChooser {
     private let count: Int
     private let zipf: ZipfSampler
     private let hotCount: Int
-    /// The position of `latest` and `seq`: workers take turns, so that together they walk through all keys.
+    /// This worker's position in the keys, for `latest` and `sequential`. The workers' positions interleave, so that
+    /// together they walk through all keys.
     private var cursor: Int
     private var stride: Int
 
@@ -112,7 +113,7 @@ struct ZipfSampler {
         shortcut = 2 - Self.inverse(Self.integral(2.5, exponent) - Self.density(2, exponent), exponent)
     }
 
-    /// From 0, the most frequent.
+    /// Draws a rank. Ranks begin at 0, which is the most frequent.
     func next(_ random: inout SeededRandom) -> Int {
         while true {
             let level = integralOfLast + random.unit() * (integralOfFirst - integralOfLast)

@@ -9,7 +9,7 @@ struct PendingRequest {
     /// The actual and the scheduled send time.
     var sentAt: Int64
     var intendedAt: Int64
-    /// −1 for the connection's own commands (SELECT).
+    /// The index of the request's command in the plan; −1 for the connection's own commands (SELECT).
     var command: Int32
     var isMeasured: Bool
     var key: Int
@@ -70,26 +70,28 @@ struct LoadConnection: ~Copyable {
     enum State: Sendable {
         case closed
         case connecting
-        /// Connected, its prologue not yet answered.
+        /// Connected, and waiting for the replies to the setup commands.
         case greeting
         case open
     }
 
     let node: Int
-    /// The client's connection for its next batch: itself, or the one to the next node.
+    /// The index of the connection on which the same client sends its next batch: this one, or its connection to the
+    /// next node.
     let successor: Int
     var socket: Int32 = -1
     var tls: TLSStream?
     var tunnel: CallTunnel?
     var state = State.closed
-    /// In the queue of those that may send.
+    /// Whether the connection is in a queue of connections that are ready to send.
     var isQueued = false
     var output = ByteBuffer(capacity: 1024)
-    /// An incomplete line.
+    /// The start of a reply line whose end has not been received yet.
     var carry = ByteBuffer(capacity: 16)
     var scanner = ReplyScanner()
     var pending: PendingQueue
-    /// The replies to the first pending request so far, and the code of the first error among them.
+    /// For a request of several commands: how many replies the oldest pending request has received and, below, the code
+    /// of the first error among them.
     var sequenceReplies = 0
     var sequenceError: String?
     var prologueLeft = 0

@@ -8,7 +8,7 @@ import A2ToolSupport
 public struct LoadTarget: Sendable {
     public var endpoint: Endpoint
     public var usesRESP3: Bool
-    /// The load goes to this port as gRPC calls.
+    /// If set, the load goes to this port as gRPC calls.
     public var grpcPort: UInt16?
 
     public var loadPort: UInt16 { grpcPort ?? endpoint.port }
@@ -29,7 +29,7 @@ public struct LoadTarget: Sendable {
     /// The setup commands of every connection, and their number of replies.
     var prologue: (bytes: [UInt8], replies: Int) {
         var commands: [[String]] = []
-        // Each call carries the password.
+        // gRPC needs no AUTH, because each call carries the password.
         if grpcPort != nil { return (Array("*1\r\n$4\r\nPING\r\n".utf8), 1) }
         if usesRESP3 {
             commands.append(endpoint.helloCommand(clientName: nil))
@@ -75,7 +75,7 @@ public struct LoadPlan: Sendable {
     /// If set, a client that has a connection to every target uses the one that serves the request's key.
     public var routes: SlotRoutes?
     public var pipeline = 1
-    /// Nil: until the time is over.
+    /// The number of requests to send; nil sends until the time is over.
     public var requests: Int?
     public var durationSeconds: Double?
     public var warmupSeconds = 0.0
@@ -131,7 +131,8 @@ public struct RecordedLoad: Sendable {
     public var bytes: [UInt8] = []
     public var requests: [Request] = []
     public var commandNames: [String] = []
-    /// 1: at their own pace; 0: as fast as replies come.
+    /// The factor by which the replay is faster than the recording. 1 keeps the recorded pace, and 0 sends as fast as
+    /// replies come.
     public var speed = 1.0
 
     public init() {}

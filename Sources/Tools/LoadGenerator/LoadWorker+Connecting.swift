@@ -131,7 +131,8 @@ extension LoadWorker {
             pendingTotal -= 1
             guard request.command >= 0 else { continue }
             if plan.tracksKeys, request.key < unacknowledged.count { unacknowledged[request.key] += 1 }
-            // A stopped run does not wait for replies that are on their way.
+            // Requests that are abandoned after a stop are no errors, because a stopped run does not wait for their
+            // replies.
             guard request.isMeasured, !board.isStopped else { continue }
             counts[connections[index].node * commandCount + Int(request.command)].errors += 1
             errors[code, default: 0] += 1

@@ -92,7 +92,7 @@ extension LoadWorker {
     }
 
     /// Renders a request into the client's connection to the node that serves its key, and returns that connection. If
-    /// it is down, `free` gets the request, so that the server's error is counted.
+    /// that connection is down, the request goes to the connection `free`, so that the server's error is counted.
     private func renderRouted(_ command: Int, forClientOf free: Int) -> Int {
         unrouted.removeAll()
         renderer.render(command, into: &unrouted)

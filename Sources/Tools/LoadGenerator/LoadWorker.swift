@@ -46,7 +46,7 @@ public final class LoadWorker {
     var recordedCursor = 0
 
     var errors: [String: Int64] = [:]
-    /// Sent and not answered, over all connections.
+    /// The number of requests that were sent and not answered, over all connections.
     var pendingTotal = 0
     var unmeasuredReplies: Int64 = 0
     var openCount = 0
@@ -252,7 +252,8 @@ public final class LoadWorker {
         }
     }
 
-    /// False when the connection is gone.
+    /// Parses and counts the replies in the first `end` bytes of the receive buffer. Returns false if the connection is
+    /// gone.
     @inline(__always)
     private func readReplies(_ index: Int, end: Int) -> Bool {
         let now = SystemClock.monotonicNanoseconds
@@ -304,7 +305,7 @@ public final class LoadWorker {
 
     private func endsSequence(_ index: Int, of command: Int) -> Bool {
         if connections[index].scanner.containsError, connections[index].sequenceError == nil {
-            // The text of an error inside an array may have been in an earlier read.
+            // An error inside an array is counted as "EXEC", because its text may have been in an earlier read.
             connections[index].sequenceError = connections[index].scanner.isError ? errorCode(index) : "EXEC"
         }
         connections[index].sequenceReplies = (connections[index].sequenceReplies + 1) % replyCounts[command]

@@ -41,7 +41,7 @@ public struct RequestPlan: Sendable {
     private(set) var bytes: [UInt8] = []
     private(set) var steps: [Step] = []
     private(set) var parts: [Part] = []
-    /// No request of this command is longer.
+    /// An upper bound on the length of a rendered request.
     private(set) var bytesMax = 0
     let shape: RequestShape
 
@@ -163,7 +163,7 @@ struct ValuePool: Sendable {
     private static let starts = 1 << 12
     let bytes: [UInt8]
 
-    /// The same in every run, so that one run can verify another's writes.
+    /// The text is the same in every run, so that one run can verify another's writes.
     init(valueBytesMax: Int) {
         var random = SeededRandom(seed: 20)
         bytes = (0..<Self.starts + valueBytesMax).map { _ in UInt8(ascii: "!") + UInt8(random.below(94)) }
@@ -306,7 +306,7 @@ struct RequestRenderer: ~Copyable {
         return at + 2
     }
 
-    /// Where the values of a key begin, to compare with.
+    /// The start of the value that is written for this key, against which replies are verified.
     @inline(__always)
     func expected(ofKey key: Int) -> UnsafePointer<UInt8> {
         UnsafePointer(pool.baseAddress.unsafelyPresent + ValuePool.start(ofKey: key))
@@ -322,7 +322,8 @@ extension Optional {
     }
 }
 
-/// Two 32-bit halves, written in digit pairs, so that the divisions are independent.
+/// Writes `number` as twelve digits. It is split into two halves of six, written in digit pairs, so that the divisions
+/// are independent.
 @inline(__always)
 func writeTwelveDigits(_ number: Int, to place: UnsafeMutablePointer<UInt8>) {
     let (high, low) = UInt64(truncatingIfNeeded: number).quotientAndRemainder(dividingBy: 1_000_000)

@@ -10,9 +10,9 @@ import Synchronization
 
 /// The counters for one command on one node.
 public struct LoadCounts: Sendable {
-    /// From the moment a request was sent.
+    /// The service time: latency from the moment a request was sent.
     public var service = Histogram()
-    /// From the moment it was meant to be sent; empty in a closed loop.
+    /// The response time: latency from the moment a request was meant to be sent; empty in a closed loop.
     public var response = Histogram()
     public var replies: Int64 = 0
     public var errors: Int64 = 0
@@ -52,7 +52,7 @@ public struct LoadInterval: Sendable {
     public var p99: Int64 = 0
     public var p999: Int64 = 0
     public var maximum: Int64 = 0
-    /// By command, for the interval log.
+    /// The latency histogram of each command, for the interval log; empty unless `logsHistograms` is set.
     public var encoded: [Histogram] = []
 }
 
@@ -74,7 +74,7 @@ public struct WorkerReport: Sendable {
 
 public final class RunBoard: Sendable {
     public struct State: Sendable {
-        /// By node, then command.
+        /// The counts of each command on each node, at the index node × command count + command.
         public var totals: [LoadCounts]
         public var intervals: [LoadInterval] = []
         /// The results of each step of the ramp; empty without a ramp.
@@ -90,7 +90,8 @@ public final class RunBoard: Sendable {
 
     public let plan: LoadPlan
     private let state: Mutex<State>
-    /// Set by any thread; workers look once per turn. Relaxed: it carries nothing else.
+    /// Whether the run has been asked to stop. Any thread may set it, and workers check it once per turn. Relaxed
+    /// ordering suffices, because it publishes no other data.
     private let stop = Atomic<Bool>(false)
     /// 0 until all workers are connected, then the moment the run begins.
     private let start = Atomic<Int64>(0)
@@ -134,7 +135,7 @@ public final class RunBoard: Sendable {
         if plan.requests != nil { unclaimed.add(count, ordering: .relaxed) }
     }
 
-    /// Only the first failure is reported.
+    /// Records a failure and stops the run. Only the first failure is reported.
     public func fail(_ failure: ToolFailure) {
         state.withLock { if $0.failure == nil { $0.failure = failure } }
         stopNow()
@@ -144,7 +145,7 @@ public final class RunBoard: Sendable {
 
     public func snapshot() -> State { state.withLock { $0 } }
 
-    /// For the live line.
+    /// The latest completed interval, for the live line.
     public var lastInterval: LoadInterval? { state.withLock { $0.intervals.last } }
 
     public var totalReplies: (replies: Int64, errors: Int64) {

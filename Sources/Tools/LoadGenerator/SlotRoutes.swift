@@ -13,7 +13,7 @@ public struct SlotRoutes: Sendable {
         self.keyPositions = keyPositions
     }
 
-    /// Nil if any target will do.
+    /// The index of the target that serves the request's first key; nil if it has no key, so that any target will do.
     @inline(__always)
     func target(of request: ByteView, command: Int) -> Int? {
         guard var argumentsLeft = keyPositions[command] else { return nil }

@@ -6,7 +6,8 @@ import A2OS
 import A2Options
 
 public enum MemoryWatch {
-    /// The code of both processes and the kernel's own needs are not in the measured figure.
+    /// The free memory below which the tool ends. The measured figure does not include the code of the tool and the
+    /// node, or the kernel's own needs.
     private static let marginBytes = 24 << 20
 
     /// Does nothing unless a control group limits the memory. The thread runs for the life of the process.

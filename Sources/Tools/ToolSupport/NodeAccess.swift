@@ -9,7 +9,8 @@ public enum NodeAccess {
     /// Resolves a node. A missing password comes from flags, variables or a file.
     public static func endpoint(_ text: String, _ arguments: ParsedArguments) throws -> Endpoint {
         var endpoint = try Endpoint(node: text)
-        // Flags replace the login of a named connection, unless a lone password may be meant for a second server.
+        // Flags replace the login of a named connection. A password without --user does not if the command names two
+        // servers, because it may be meant for the other one.
         let hasTwoServers = arguments.has("into") || arguments.operands.count > 1
         let hasPassword = ["password", "password-file", "askpass"].contains(where: arguments.has)
         if endpoint.name != nil, arguments.has("user") || hasPassword && !hasTwoServers {
@@ -57,7 +58,7 @@ public enum NodeAccess {
         return given[0]
     }
 
-    /// For a verb whose only operands are nodes.
+    /// The nodes that the operands name, or else those of `nodes(_:)`. For a verb whose only operands are nodes.
     public static func operandOrNodes(_ arguments: ParsedArguments) throws -> [String] {
         if arguments.operands.isEmpty { return try nodes(arguments) }
         if namesNode(arguments) { throw UsageError("give the node either as an operand or with --node, not both") }
@@ -130,7 +131,8 @@ extension ConfigurationFile {
 }
 
 extension Connection {
-    /// An a2 node that is set up for Redis Cluster clients would redirect this connection, and list only its own keys.
+    /// Sends A2.FORWARD if the server is an a2 node that is set up for Redis Cluster clients. Such a node would
+    /// otherwise redirect this connection, and list only its own keys.
     public func requestWholeKeyspace() throws {
         let info = InfoText(try call("INFO", timeoutMilliseconds: 30_000).text ?? "")
         guard info["a2_version"] != nil, info["cluster_enabled"] == "1" || info["a2_redirect"] == "1" else { return }

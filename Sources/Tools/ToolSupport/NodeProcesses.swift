@@ -74,7 +74,7 @@ public final class NodeProcesses {
         scratch?.remove()
     }
 
-    /// Fails once for a node that has ended by itself.
+    /// Throws if a node has exited by itself. Each such node is reported only once.
     public func checkRunning() throws(ToolFailure) {
         for (id, process) in processes.sorted(by: { $0.key < $1.key }) {
             guard let status = process.exitStatus else { continue }

@@ -9,7 +9,8 @@ public struct Tool {
     public let arguments: ParsedArguments
     public let isJSON: Bool
     public let isQuiet: Bool
-    /// For a long run whose standard output is only the JSON document at its end.
+    /// If true, `print` writes to standard error. For a long run whose standard output is only the JSON document at its
+    /// end.
     public var printsTextAsError = false
     /// If false, `print` prints nothing. For --quiet in a run whose text only reports its steps.
     public var printsText = true
@@ -76,7 +77,7 @@ public struct Tool {
         Terminal.write(Array((head.adding(document).text + "\n").utf8), to: 1)
     }
 
-    /// For people only, on standard error.
+    /// Prints a remark for people on standard error, unless --quiet is given.
     public func note(_ text: String) { if !isQuiet { Terminal.printError("a2: \(text)\n") } }
 
     public func warn(_ text: String) { Terminal.printError("a2: \(text)\n") }
@@ -101,7 +102,7 @@ public struct Tool {
 
     private func fail(_ message: String, _ status: Int32) -> Int32 {
         warn(message)
-        // With `--output -`, standard output is for the data.
+        // Prints no error document with `--output -`, because standard output is then for the data.
         if isJSON, !output.hasDocument, value("output") != "-" {
             printJSON(document: ["error": .text(message), "exit_status": .number(Int(status))])
         }

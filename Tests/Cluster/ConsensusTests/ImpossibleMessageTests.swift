@@ -52,7 +52,7 @@ private final class TestedVoter {
         try receive(.promise(log.promised, promise))
     }
 
-    /// Plays the disk and the runner until the node asks for nothing more, and reopens a closed link.
+    /// Stands in for the disk and the runner until the node asks for nothing more, and reopens a closed link.
     func settle() throws {
         while case let output = node.finish().output, !output.events.isEmpty || !output.diskRequests.isEmpty {
             for reply in try store.perform(output.diskRequests, unixMilliseconds: 0) { node.take(reply) }
@@ -73,7 +73,7 @@ private final class TestedVoter {
 }
 
 @Suite struct ImpossibleMessageTests {
-    /// Has three entries of ballot 2, of which two are committed.
+    /// A voter that has three entries of ballot 2, of which two are committed.
     private func follower() throws -> TestedVoter {
         let voter = try TestedVoter()
         try voter.receive(accept(2, after: .start, entries: [2, 2, 2], commit: 2))
@@ -155,7 +155,8 @@ private final class TestedVoter {
         }
     #endif
 
-    /// Most values are close to the voter's own, because others would not get past the first comparison.
+    /// A random message. Most of its values are close to the voter's own, because others would not get past the first
+    /// comparison.
     private func message(near log: LogInspection, _ random: inout SeededRandom) -> VotingMessage {
         func pick<Value>(_ values: Value...) -> Value { values[random.below(values.count)] }
         func number() -> Int {

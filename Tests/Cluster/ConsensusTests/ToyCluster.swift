@@ -57,7 +57,7 @@ final class ToyCluster {
         return Double((end ?? start) - start) / 1000
     }
 
-    /// Until the node stops.
+    /// Starts writing at a node, with this pause after each write, until the node stops.
     func keepWriting(at node: UInt8, everyMilliseconds: Int64 = 50) {
         let machine = world.machine(node)
         let start = world.now
@@ -69,7 +69,8 @@ final class ToyCluster {
         }
     }
 
-    /// Returns the failure, or an empty text.
+    /// Requests a change of the keyspace at a node, and waits for the outcome. Returns the error, or an empty text on
+    /// success.
     func change(_ change: KeyspaceChange, at node: UInt8, of other: KeyspaceID? = nil) throws -> String {
         ticket += 1
         world.machine(node).post(.change(other ?? keyspace, change, ticket: ticket))

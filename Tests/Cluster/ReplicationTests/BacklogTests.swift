@@ -1,4 +1,5 @@
-/// The ring that peers read: frames come back whole, in order, or the reader learns that it has lost its place.
+/// Tests of the backlog, the ring that peers read: frames come back whole and in order, or the reader learns that its
+/// position was overwritten.
 import A2Base
 import Foundation
 import Synchronization
@@ -102,7 +103,7 @@ private final class Tally: Sendable {
         for number: UInt32 in 3..<6 { ring.append(frame(writer: 1, number: number, count: 1000), splitAt: 5) }
         #expect(ring.read(at: 0) == (.lost, []))
         #expect(ring.read(at: ring.backlog.end) == (.end, []))
-        // The last ones are still there.
+        // The latest frames are still in the ring.
         let position = ring.backlog.end - 1016
         #expect(ring.read(at: position).1 == frame(writer: 1, number: 5, count: 1000))
     }

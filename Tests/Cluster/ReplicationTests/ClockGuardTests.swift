@@ -17,7 +17,7 @@ private func isRefused(_ verdict: ClockVerdict, _ words: String...) -> Bool {
     return words.allSatisfy { text.contains($0) }
 }
 
-/// Peers 2, 3, … say that their walls are so many seconds ahead of true time.
+/// Makes the guard hear from peers 2, 3, …, whose wall clocks lead true time by the seconds in `ahead`.
 private func hear(_ guarding: inout ClockGuard, _ ahead: [Int64], second: Int64, now: Moment) {
     for (index, seconds) in ahead.enumerated() {
         guarding.heard(

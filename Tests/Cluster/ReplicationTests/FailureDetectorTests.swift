@@ -37,7 +37,7 @@ private struct DetectorCluster {
     var now: Int64 = 0
     var crashed: Set<Int> = []
     var paused: Set<Int> = []
-    /// Cut in one direction, from → to.
+    /// The links that are cut, each in one direction, as [from, to].
     var cut: Set<[Int]> = []
     var carriesReports = true
     private(set) var changes: [Change] = []
@@ -147,7 +147,7 @@ private struct DetectorCluster {
         #expect(suspected.allSatisfy { (7400...8300).contains($0.milliseconds) }, "\(suspected)")
         #expect(dead.allSatisfy { (12_400...13_500).contains($0.milliseconds) }, "\(dead)")
         #expect(cluster.changes.allSatisfy { $0.subject == count })
-        // Back again: alive at once, without having to refute anything first.
+        // The crashed node returns. It is alive at once, without having to refute anything first.
         cluster.crashed = []
         cluster.run(1500)
         for observer in 1..<count { #expect(cluster.condition(observer, of: count) == .alive) }
@@ -308,8 +308,8 @@ private struct DetectorCluster {
         detector.heard(from: replica(3), incarnation: 7, at(0))
         for step: Int64 in 1...32 { _ = detector.tick(at(step * 100)) }
         #expect(detector.condition(of: replica(3)) == .suspect)
-        // A report of death has no effect for an older incarnation. For the current one it counts, as this node has
-        // waited too.
+        // A report of death has no effect for an older incarnation. For the current one it is accepted, because this
+        // node has also heard nothing for long enough.
         detector.learn(says(3, 6, .dead), from: replica(2), at(3300))
         _ = detector.tick(at(3300))
         #expect(detector.condition(of: replica(3)) == .suspect)
@@ -345,7 +345,8 @@ private struct DetectorCluster {
         }
         let asked = try #require(sequence)
         let heard = PeerReport(replica(2), incarnation: 1, health: .alive, heardMilliseconds: 0)
-        // Asked at 1.1 s; the answer arrives at 3.9 s and vouches for 1.1 s, which holds until 4.1 s.
+        // The probe was sent at 1.1 s. Its answer arrives at 3.9 s but proves only that the node was alive at 1.1 s,
+        // which delays suspicion until 4.1 s.
         detector.learn(sequence: asked, heard, from: replica(3), at(3900))
         for (time, condition) in [(Int64(3900), PeerCondition.unreachable), (4100, .unreachable), (4200, .suspect)] {
             detector.heard(from: replica(3), at(time))

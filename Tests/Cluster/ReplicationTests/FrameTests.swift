@@ -104,7 +104,8 @@ private func sealed(_ bytes: [UInt8]) -> [UInt8] {
                 for bit in 0..<8 {
                     var damaged = bytes
                     damaged[index] ^= 1 << UInt8(bit)
-                    // A longer length asks for more bytes, which may be there.
+                    // A flipped bit that increases the length makes the decoder ask for more bytes, so the test runs
+                    // with and without further bytes.
                     for tail in [0, 600] {
                         if case .frame = decode(damaged + [UInt8](repeating: 7, count: tail)) {
                             Issue.record("seed 2: bit \(bit) of byte \(index) of \(bytes) went unnoticed")

@@ -1,5 +1,5 @@
-/// The secret of a cluster on a connection: an unauthenticated peer gets no link and learns nothing, also one
-/// between two nodes that know it.
+/// The cluster's secret on a connection: an unauthenticated peer gets no link and learns nothing, even if it sits
+/// between two nodes that know the secret.
 import A2Base
 import Testing
 

@@ -19,7 +19,7 @@ private func identity(_ node: UInt8, incarnation: UInt128 = 1, host: String = "h
 
 private func stamp(_ tick: UInt64, _ node: UInt8 = 1) -> Stamp { Stamp(tick: tick, replica: replica(node)) }
 
-/// Some change that some node might make.
+/// Applies a random change to the table, such as any node might make.
 private func change(_ table: inout MemberTable, _ random: inout SeededRandom) throws {
     let node = UInt8(1 + random.below(3))
     switch random.below(8) {
@@ -272,7 +272,7 @@ private func merged(_ tables: [MemberTable]) -> MemberTable {
             ofDeparture: replica(4), own: replica(1), counted: counted + [replica(4)],
             announced: [says(2), says(3)])
         #expect(waiting == [replica(1)])
-        // By force it is over at once.
+        // After a forced expel, no acknowledgement is awaited.
         table.expel(replica(4), cut: stamp(8, 4), isForced: true)
         #expect(any([says(2, 4), says(3, 4)]) == [1, 2, 3].map { replica($0) })
         #expect(missing([]).isEmpty)

@@ -6,7 +6,7 @@ import Testing
 @Suite struct NodeKeyTests {
     private let keys = (1...3).map { KeyPair(seed: [$0]) }
 
-    /// The first two keys are listed.
+    /// The trust settings of a node. Only the keys of nodes 0 and 1 are on its list of accepted keys.
     private func trust(of node: Int, secret: UInt8) -> LinkTrust {
         var trust = LinkTrust(secretKeys: [[secret]])
         trust.ownKey = keys[node]

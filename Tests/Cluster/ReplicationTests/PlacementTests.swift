@@ -29,7 +29,8 @@ struct PlacementTests {
         #expect(Array("{a2}".utf8).withView { Slots.partition(of: $0) } == Placement.sharedPartition)
     }
 
-    /// The fullest node and the busiest home, in percent of the mean.
+    /// The arguments bound the partitions of the fullest node, and those of the node that is home to most, in percent
+    /// of the mean.
     @Test(arguments: [(6, 101, 102), (30, 102, 106), (60, 102, 118), (99, 104, 156), (252, 132, 198)])
     func balance(nodes: Int, fullestPercent: Int, busiestPercent: Int) {
         let plan = Self.plan(1...nodes)

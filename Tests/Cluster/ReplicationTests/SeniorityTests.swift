@@ -1,4 +1,4 @@
-/// When a node keeps its place as the one that Sentinel clients are sent to, and when it starts again.
+/// Which node Sentinel clients are sent to: when a node keeps its seniority, and when that starts again from zero.
 import A2Base
 import A2Membership
 import Testing

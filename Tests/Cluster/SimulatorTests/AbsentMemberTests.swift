@@ -13,7 +13,7 @@ import A2NodeState
     @testable import A2Keyspace
     @testable import A2Simulator
 
-    /// Nodes that have met, of which the last is away.
+    /// A simulated cluster whose last member is away.
     private struct Absence {
         var regions: Regions
         var present: [Int]
@@ -38,7 +38,8 @@ import A2NodeState
             for origin in nodes { for node in nodes { while regions.simulation.deliver(from: origin, to: node) {} } }
         }
 
-        /// The nodes that are present hear each other. The others only sweep.
+        /// Lets time pass. The nodes that are present exchange frames and heartbeats; the absent one only runs its
+        /// maintenance.
         mutating func pass(seconds: Int) {
             for _ in 0..<seconds {
                 regions.simulation.now += 1000
@@ -54,12 +55,12 @@ import A2NodeState
             regions.simulation.nodes[node].partition(Workload.partitions[0])
         }
 
-        /// Strings and elements in memory, visible or not, at each node that is present.
+        /// The distinct numbers of strings and elements that the present nodes have in memory, visible or not.
         var cells: Set<Int> { Set(present.map { partition($0).pointee.cells(of: 0).count }) }
 
         func framesSent(by node: Int) -> Int { regions.simulation.nodes[node].sent.count }
 
-        /// The member is back. Returns what the nodes show of `k`.
+        /// Ends the absence and lets the cluster settle. Returns the distinct values that the nodes show for `k`.
         mutating func end() -> Set<String> {
             regions.synchronize()
             regions.settle()
@@ -161,7 +162,8 @@ import A2NodeState
             absence.pass(seconds: 1)
             absence.run(members - 2, "PEXPIRE k 900000")
             absence.pass(seconds: 30)
-            // With three members it has everything of the first, and nothing of the one that has renewed the key.
+            // With three members, the absent one gets all frames of node 0, and none of the node that has renewed the
+            // key.
             absence.regions.simulation.deliver(from: 0, to: absence.absent)
             if members == 3 { absence.regions.simulation.deliver(from: 0, to: 2) }
             absence.pass(seconds: 2)
@@ -387,7 +389,8 @@ import A2NodeState
                 absence.pass(seconds: 22)
                 used.append(absence.present.reduce(0) { $0 + absence.partition($1).pointee.usedBytes })
             }
-            // Tables do not shrink below a few buckets. 32 bytes left by each round would be 2,560.
+            // The slack is for tables, which do not shrink below a few buckets. A leak of 32 bytes in each round would
+            // add 2,560.
             #expect(used[1] < used[0] + 1200, "\(used)")
             #expect(absence.end().count == 1)
         }

@@ -26,7 +26,8 @@ import Testing
         var counts = Cluster.Counts()
         var runs = 0
         let wanted = Self.seeds.count
-        // About one seed in five takes a freed name, and each change of the protocol picks other seeds.
+        // Runs further seeds until one reuses a freed replica id. About one seed in five does, and which ones changes
+        // with the protocol.
         let needsName = profile == .names && wanted > 5
         while runs < wanted || needsName && counts.namesTaken == 0, runs < 2 * wanted + 40 {
             let cluster = run(profile, seed: Self.seeds.lowerBound + UInt64(runs))
@@ -52,7 +53,7 @@ import Testing
     func spread(profile: ClusterPlan.Profile) {
         let isSearch = Search.seed != nil || Search.runs != nil
         let wanted = TestEnvironment.variable("A2_SIM_PROFILE")?.split(separator: ",").contains("\(profile)")
-        // The soak runs all profiles.
+        // By default only one profile runs here; the soak runs all.
         guard wanted ?? (isSearch || profile == .diskEverything) else { return }
         for seed in Search.seeds(count: 1) {
             let cluster = run(profile, seed: seed, isSpread: true)

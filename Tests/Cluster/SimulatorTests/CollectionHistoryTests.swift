@@ -189,7 +189,7 @@ import Testing
         }
     }
 
-    /// Returns the history, if the nodes disagree.
+    /// Plays a random schedule. Returns its trace if the nodes disagree in the end; otherwise nil.
     private func disagreement(seed: Int) -> String? {
         var random = SeededRandom(seed: UInt64(seed))
         var regions = Regions(3)

@@ -31,7 +31,7 @@ import A2Replication
             return scenario
         }
 
-        /// The visits of tables in each millisecond.
+        /// Lets time pass, and returns the number of table visits in each millisecond.
         private func visits(_ scenario: DirectedScenario, milliseconds: Int) -> [Int] {
             (0..<milliseconds).map { _ in
                 let before = Table.visits
@@ -60,7 +60,8 @@ import A2Replication
             #expect(scenario.shown("{a}hash").count == 2)
             for _ in 0..<400 {
                 scenario.pass(100)
-                // The simulator stops where a node logs an error.
+                // Discards the expected error about differing data, because the simulator stops when a node logs an
+                // error.
                 scenario.cluster.failures.removeAll { $0.contains("differ from") }
             }
             #expect(scenario.sum { UInt64($0.disputes.keyCount) } == 2)

@@ -30,7 +30,8 @@ import A2Replication
             #expect((cut < write) == hasRule)
         }
 
-        /// Node 1 gets the writes of node 2 only in states of node 0, whose later slices show more than their head covers.
+        /// Node 1 gets the writes of node 2 only by state transfer from node 0. The later slices of such a state
+        /// contain writes beyond the version vector in its head.
         @Test("A remove covers what a state has shown ahead of its versions", arguments: [true, false])
         func seenAhead(hasRule: Bool) throws {
             let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]]) { plan in

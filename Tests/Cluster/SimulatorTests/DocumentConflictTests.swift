@@ -9,7 +9,7 @@ import Testing
 @testable import A2Simulator
 
 extension Regions {
-    /// The cells with a value that each member stores for the document `k`, visible or not.
+    /// The distinct numbers of element cells that the members store for the document `k`, visible or not.
     func documentCellCounts() -> Set<Int> {
         Set(
             (0..<simulation.memberCount).map { node in

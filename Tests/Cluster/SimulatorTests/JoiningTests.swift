@@ -12,7 +12,8 @@ import Testing
 @Suite struct JoiningTests {
     private static let mesh = [[1, 2], [0, 2], [0, 1]]
 
-    /// No node runs yet. Messages from the first place to the third take 200 ms, and from the second to the first 40 ms.
+    /// A cluster in which no node runs yet. Messages from node 0 to node 2 take 200 ms, and from node 1 to node 0 40
+    /// ms.
     private func world(seed: UInt64 = 7, disks: Bool = false, adjust: (inout ClusterPlan) -> Void = { _ in })
         -> DirectedScenario
     {
@@ -84,7 +85,8 @@ import Testing
         scenario.cluster.initialize(1)
         scenario.runUntilTaken(0, "SET {a}k v")
         #expect(text(scenario.run(0, "A2.INIT")).contains("member of a cluster already"))
-        // The third gets no id while a member is silent, and the request comes before its first answer.
+        // The third node gets no id while a member is silent, and it is asked to found a cluster before any peer has
+        // answered it.
         scenario.part(0, 2)
         scenario.cluster.start(2, seeds: Self.mesh[2])
         scenario.cluster.initialize(2)

@@ -64,7 +64,7 @@ import A2Replication
 
         private func costs(_ kind: Kind, count: Int) -> [String: Int] {
             var regions = Regions(2)
-            // The check after a draft that the simulator rolls back looks at every cell.
+            // Turns off the simulator's trial rollbacks of drafts, because the check after each visits every cell.
             regions.simulation.nodes[0].executor.rehearsesRollback = false
             for command in kind.commands(count: count) {
                 regions.run(0, command)
@@ -99,7 +99,8 @@ import A2Replication
             let count = getenv("A2_SIM_ELEMENTS").flatMap { Int(String(cString: $0)) } ?? 6000
             let small = costs(kind, count: 1000)
             let large = costs(kind, count: count)
-            // A sample of 64 entries takes some buckets more or less. A walk of the large table takes over 1,000.
+            // The slack is for the sampling of 64 entries, whose number of buckets varies. A walk of the large table
+            // would take over 1,000.
             for (step, cost) in large { #expect(cost <= small[step, default: 0] + 40, "\(step)") }
         }
 
@@ -130,7 +131,8 @@ import A2Replication
             scenario.node(0).stack.request(.sync(node: nil), scenario.cluster.moment(0))
             for _ in 0..<10 {
                 scenario.pass(100)
-                // The simulator stops where a node logs an error.
+                // Discards the expected error about differing data, because the simulator stops when a node logs an
+                // error.
                 scenario.cluster.failures.removeAll { $0.contains("differ from") }
             }
             #expect(scenario.shown("k").count == 1)

@@ -1,4 +1,4 @@
-/// A peer never has neither name of a RENAME, whatever the size of the value.
+/// During a RENAME a peer always has at least one of the two names, whatever the size of the value.
 import A2Backlog
 import A2Base
 import A2Commands

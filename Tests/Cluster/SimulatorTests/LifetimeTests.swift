@@ -17,7 +17,7 @@ struct LifetimeStory: CustomTestStringConvertible, Sendable {
     let steps: String
     /// The key's final value.
     let value: String
-    /// The argument of the command whose deadline is in force in the end.
+    /// The TTL argument of the command whose deadline is in force at the end; nil if the key has none.
     let milliseconds: Int64?
     /// The rule without which the story ends otherwise.
     var rule: Faults = []
@@ -55,7 +55,7 @@ struct LifetimeStory: CustomTestStringConvertible, Sendable {
 }
 
 extension Regions {
-    /// Returns the deadline that the step has set.
+    /// Plays one step. If it has set a TTL, returns that TTL and the resulting deadline.
     @discardableResult
     fileprivate mutating func take(_ step: String) -> (milliseconds: Int64, end: Int64)? {
         let words = step.split(separator: " ")

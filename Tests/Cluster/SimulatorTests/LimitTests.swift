@@ -28,7 +28,7 @@ import Testing
         @Test("So do clusters whose nodes send states, and restart from logs and snapshots")
         func clusters() async {
             await #expect(processExitsWith: .success) {
-                // Above the values that some profiles fill the backlog with.
+                // The limit is larger than the values with which some profiles fill the backlog.
                 Limits.valueBytesMaxForTests.store(24_000, ordering: .relaxed)
                 for seed in Search.seeds(count: 1) {
                     for profile in [ClusterPlan.Profile.partitions, .crashes, .snapshots, .diskEverything] {

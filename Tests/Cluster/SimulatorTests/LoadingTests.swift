@@ -24,7 +24,7 @@ import Testing
         scenario.run(1, "SET {a}x 1")
         scenario.pass(500)
         scenario.crash(0)
-        // One of three is away as well.
+        // In a cluster of three, a second node is down as well.
         if size == 3 { scenario.crash(2) }
         scenario.pass(10)
         scenario.cluster.start(0, seeds: [1])

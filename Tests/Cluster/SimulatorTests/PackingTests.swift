@@ -15,7 +15,7 @@ private struct Trio {
     let nodes: [SimNode]
     var random: SeededRandom
     var now: Int64 = 1_750_000_000_000
-    /// By origin and receiver: the next frame.
+    /// By origin and receiver: the index of the next frame to deliver.
     var delivered = [[Int]](repeating: [0, 0, 0], count: 3)
     var replies: [String] = []
 
@@ -103,7 +103,8 @@ private struct Trio {
         }
     }
 
-    /// Every cell as a state has it. The settled members of a set lack their stamps, which they may share.
+    /// Every cell of every node, as an exported state has it. The stamps of a set's settled members are left out,
+    /// because a packed layout may give them a shared one.
     func cells() throws -> [String] {
         var cells: [String] = []
         for node in nodes {

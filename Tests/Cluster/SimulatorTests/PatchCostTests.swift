@@ -31,7 +31,7 @@
             Load(description: "APPEND in two regions", round: ["0 APPEND k a#", "1 APPEND k b#"]),
         ]
 
-        /// Node 2 is away. The work of the author, of its peer and of a reader on each counts.
+        /// Node 2 is away. The measured work is that of the author, of its peer, and of a reader on each of them.
         @Test("Late rounds cost what early rounds cost", arguments: loads)
         func cost(load: Load) {
             var regions = Regions(3)

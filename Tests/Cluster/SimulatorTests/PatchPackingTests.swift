@@ -13,7 +13,7 @@
         struct Rule: Sendable, CustomStringConvertible {
             let story: Story
             let without: Faults
-            /// The last member is away, or is the second author.
+            /// The cluster sizes with which the story is played. The last member is away, or is the second author.
             let sizes: [Int]
             var description: String { story.description }
 

@@ -17,7 +17,7 @@ import Testing
         scenario.pass(200)
     }
 
-    /// Libraries and functions at the peer.
+    /// The numbers of libraries and of functions at the peer.
     private var counts: [String] {
         let words = scenario.run(1, "FUNCTION STATS").leaves
         return [words[words.count - 3], words[words.count - 1]]

@@ -33,7 +33,7 @@ import Testing
         let scenario = DirectedScenario.mesh(2, backlogBytes: 1 << 15)
         scenario.run(0, "SET {a}k 1")
         scenario.pass(500)
-        // The peer asks for the partition, and holds the next frame until it has come.
+        // The peer asks for the partition's state, and holds the next frame until that state has come.
         scenario.runAndDropLargeFrame(0, "SET {a}big \(String(repeating: "x", count: 30_000))")
         scenario.run(0, "SET {a}k 2")
         scenario.pass(5000)

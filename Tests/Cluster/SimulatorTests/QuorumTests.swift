@@ -27,7 +27,7 @@
             return outcome == true
         }
 
-        /// Whether the increment was acknowledged; nil if it did not run.
+        /// Runs INCR with the consistency `quorum`. Returns whether a majority acknowledged it; nil if it did not run.
         func increment(_ index: Int, _ key: String, catchesUp: Bool = true) -> Bool? {
             guard !catchesUp || reach(.catchUp(upcoming: PartitionSet()), index, key, writes: true), serves(index, key),
                 node(index).takesWrites,
@@ -36,7 +36,8 @@
             return reach(.replicate(position: node(index).core.node.backlog.end), index, key, writes: true)
         }
 
-        /// Nil for NOQUORUM.
+        /// Reads the counter with the consistency `quorum`; nil if the node would reply NOQUORUM or does not serve the
+        /// key.
         func read(_ index: Int, _ key: String) -> Int? {
             guard reach(.catchUp(upcoming: PartitionSet()), index, key, writes: false), serves(index, key) else {
                 return nil
@@ -183,7 +184,7 @@
             scenario.node(2).stack.request(.expel(node: 1, isForced: false), scenario.cluster.moment(2))
             scenario.pass(1000)
             for index in [2, 3] { #expect(scenario.increment(index, key) == nil) }
-            // This increment plays a write that was admitted before the links failed.
+            // This increment stands for a write that was admitted before the links failed.
             #expect(scenario.increment(2, key, catchesUp: false) == false)
             #expect(scenario.read(1, key) == 1)
             for right in [2, 3] { scenario.join(1, right) }
@@ -210,7 +211,7 @@
 
         static let copyCounts: [UInt8?] = [nil, 3]
 
-        /// The soak runs new seeds.
+        /// Runs only if a seed is given, to replay a failure. The soak runs this schedule with new seeds.
         @Test(
             "No read is stale while links fail, partitions move, and one node at a time is wiped",
             .enabled(if: Search.seed != nil), arguments: copyCounts)

@@ -65,7 +65,7 @@ import Testing
         }
     }
 
-    /// The node takes every tenth draft back and runs it again.
+    /// The simulated node rolls back every tenth draft and runs it again.
     @Test("A script that is rolled back has spent nothing", arguments: ["1", "60", "0"]) func undo(window: String) {
         let world = QuotaWorld(nodes: 1)
         for left in (0..<30).reversed() {

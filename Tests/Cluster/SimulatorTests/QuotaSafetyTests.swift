@@ -10,7 +10,7 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct QuotaSafetyTests {
-    /// A seed is 30 seconds, and about 1,700 windows of its keys.
+    /// Each seed simulates 30 seconds, which covers about 1,700 windows of its quotas.
     @Test(
         "Random faults and greedy clients never exceed a limit",
         arguments: Search.seeds(count: 3))

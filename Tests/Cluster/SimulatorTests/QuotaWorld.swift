@@ -39,7 +39,7 @@ final class QuotaWorld {
             case .bucket:
                 let rate = Double(rule.limit) / Double(rule.windowMilliseconds)
                 bucket = (max(bucket.missing - Double(time - bucket.time) * rate, 0), time)
-                // Clocks are read in whole milliseconds.
+                // Allows one millisecond of refill, because clocks are read in whole milliseconds.
                 return Int64((bucket.missing - rate).rounded(.up))
             }
         }
@@ -68,7 +68,7 @@ final class QuotaWorld {
 
     var cluster: Cluster { scenario.cluster }
 
-    /// All have disks. `quota-isolation` is 3 seconds.
+    /// All nodes have disks. `quota-isolation` is 3 seconds.
     init(
         nodes: Int, seed: UInt64 = 7, faults: QuotaFaults = [], adjust: (inout ClusterPlan) -> Void = { _ in },
         prepare: (Cluster) -> Void = { _ in }
@@ -89,7 +89,8 @@ final class QuotaWorld {
         scenario.pass(1200)
     }
 
-    /// Takes a rule as the cell spells it, without the mode.
+    /// Creates a quota at a node. `text` is the rule as its cell stores it, such as "sliding 30 500 0", without the
+    /// mode.
     @discardableResult
     func make(_ text: String, on index: Int = 0, pause: Int64 = 150) -> Quota {
         guard let rule = (text + " strict").withBytes({ QuotaRule(text: $0) }) else { preconditionFailure(text) }
@@ -120,7 +121,7 @@ final class QuotaWorld {
         return reply?.leaves
     }
 
-    /// Returns whether it was admitted at once.
+    /// Requests `amount` tokens at a node. Returns whether they were admitted at once.
     @discardableResult
     func take(_ index: Int, _ quota: Quota, _ amount: Int64 = 1, waits: Bool = false) -> Bool {
         run(Request(index: index, quota: quota, amount: amount, until: cluster.now + 300), waits ? .first : .only)
@@ -144,7 +145,7 @@ final class QuotaWorld {
         return true
     }
 
-    /// Takes all that the nodes admit now, and has them ask for more.
+    /// Takes all tokens that these nodes admit now, which makes them ask their peers for more.
     func drain(_ quota: Quota, on nodes: Int...) {
         for index in nodes {
             for amount: Int64 in [8, 1] { while violations.isEmpty, take(index, quota, amount) {} }
@@ -191,7 +192,7 @@ final class QuotaWorld {
         cluster.planTurn(other, in: 0)
     }
 
-    /// The disk loses all that was not synced.
+    /// Crashes a node and starts it again. Its disk loses all that was not synced, or everything with `wipes`.
     func crashAndStart(_ index: Int, wipes: Bool = false) {
         cluster.drain(index)
         if let disk = cluster.slots[index].disk {

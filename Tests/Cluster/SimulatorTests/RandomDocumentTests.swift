@@ -29,7 +29,7 @@ private struct EditMaker {
 
     mutating func edit(_ node: inout JSONValue, at path: String) -> String {
         if random.below(path == "$" ? 40 : 12) == 0 {
-            // A patch replaces whatever is no object.
+            // A merge patch replaces any value that is not an object, so JSON.MERGE then acts like JSON.SET.
             let isObject = if case .object = node { true } else { false }
             node = value()
             return "JSON.\(isObject || random.below(2) == 0 ? "SET" : "MERGE") k \(path) \(node.text)"
@@ -111,7 +111,7 @@ private struct EditMaker {
         return try JSONReader.read(String(decoding: text, as: UTF8.self))
     }
 
-    /// One command, or several in a transaction.
+    /// Makes a random edit on a node: one command, or several in a transaction.
     private func edit(on node: Int, _ regions: inout Regions, _ maker: inout EditMaker, seed: UInt64) throws {
         var expected = try tree(on: node, &regions)
         var commands: [String] = []
@@ -134,7 +134,7 @@ private struct EditMaker {
 
     @Test("Edits act as on a plain tree, and members converge", arguments: Search.seeds(count: 8, from: 1))
     func edits(seed: UInt64) throws {
-        // One member alone takes its edits into the root.
+        // Every fourth seed has a single member, because a standalone node folds its edits into the root cell.
         let members = seed % 4 == 0 ? 1 : 3
         var regions = Regions(members)
         var maker = EditMaker(random: SeededRandom(seed: seed))

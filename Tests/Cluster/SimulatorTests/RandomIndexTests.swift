@@ -8,7 +8,7 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct RandomIndexTests {
-    /// The last one is outside the indexes.
+    /// The last key does not have the prefix of the indexes.
     private static let keys = ["{a}0", "{a}1", "{a}2", "{b}0", "{b}1", "x{a}"]
     private static let definitions = [
         "hashes": "FT.CREATE hashes PREFIX 1 { SCHEMA n NUMERIC",
@@ -33,7 +33,7 @@ import Testing
         }.joined(separator: " ")
     }
 
-    /// The index's own numbers, so that a stale entry shows.
+    /// A query that returns the numbers stored in the index itself, so that a stale entry shows.
     private func query(_ index: String) -> String { "FT.AGGREGATE \(index) * LOAD 2 __key n SORTBY 1 @__key" }
 
     /// What `query` has to give, from the keys themselves.
@@ -52,11 +52,13 @@ import Testing
         return .array([.integer(Int64(rows.count))] + rows)
     }
 
-    /// After `writes` in the same transaction, if there are any.
+    /// Checks that the index agrees with the keys. If there are `writes`, the query runs after them in the same
+    /// transaction.
     private func check(_ index: String, on node: Int, after writes: [String], _ regions: inout Regions, seed: UInt64)
         throws
     {
-        // A flush removes the definitions. Equal ones from several members are one index.
+        // Creates the index again, because a flush removes the definitions. Equal definitions from several members are
+        // one index.
         regions.run(node, try #require(Self.definitions[index]))
         for command in writes.isEmpty ? [] : ["MULTI"] + writes { regions.run(node, command, later: 0) }
         var found = regions.run(node, query(index), later: 0)

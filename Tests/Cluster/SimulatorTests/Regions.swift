@@ -1,4 +1,4 @@
-/// A few nodes without surprises from the network, for conflicts spelled out command by command.
+/// A few nodes on a network that never fails, for conflicts spelled out command by command.
 import A2Base
 import A2RESP
 
@@ -22,7 +22,7 @@ struct Regions {
 
     var now: Int64 { simulation.now }
 
-    /// One command, a millisecond after the last; `k` and `l` stand for two keys of one partition.
+    /// Runs one command, `later` milliseconds after the last. `k` and `l` stand for two keys of one partition.
     @discardableResult
     mutating func run(_ node: Int, _ command: String, later milliseconds: Int64 = 1) -> ReplyValue {
         simulation.now += milliseconds

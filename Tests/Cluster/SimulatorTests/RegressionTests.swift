@@ -76,7 +76,8 @@ import A2NodeState
             let desk = try Desk()
             let link = try desk.becomeWritable().from
             let tick = desk.now(minus: 0).tick
-            // The peer's write is left to its stream. That of the third node keeps the comparison open.
+            // The node expects the peer's write from the peer's stream. The missing write of the third node keeps the
+            // comparison of versions open.
             let writes = [desk.peer.replica, try third().replica].map { Stamp(tick: tick - 1, replica: $0) }
             var report = VersionsReport(
                 applied: [AppliedFence(desk.peer.replica, tick: tick)],
@@ -211,7 +212,7 @@ import A2NodeState
         func digestForSlowClock() throws {
             let desk = try Desk()
             let to = try desk.becomeWritable().to
-            // An empty partition has no digest.
+            // Writes a key first, because an empty partition has no digest.
             #expect(desk.node.core.run(["SET", "k", "v"].map { Array($0.utf8) }) == .simple(Array("OK".utf8)))
             let cut = desk.now(minus: 0)
             desk.replicator.stability.resume(cut: cut, settleCut: cut)

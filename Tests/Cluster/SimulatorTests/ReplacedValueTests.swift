@@ -1,5 +1,5 @@
-/// Clients of a cluster replace and delete values that no other write makes. However a value had come to a node, by its frame
-/// or by a state that ran ahead of it: where a client's remove of it has been applied, it never shows again.
+/// Clients of a cluster replace and delete unique values. Once a node has applied a client's removal of a value, that
+/// value never shows there again, whether it had arrived in its frame or earlier in a state transfer.
 import A2TestSupport
 import Glibc
 import Testing
@@ -7,8 +7,8 @@ import Testing
 @testable import A2Simulator
 
 @Suite(.longRunning) struct ReplacedValueTests {
-    /// Links are cut between two nodes, so that a third sends in a state what the delayed frames will bring; and slow,
-    /// so that clients write while it does.
+    /// Links are cut between two nodes, so that a third node's state transfer brings writes before their delayed frames
+    /// do. Links are also slow, so that clients write during that transfer.
     static let plan: ClusterPlan = {
         var plan = ClusterPlan(.partitions, nodes: 3)
         plan.startsApart = false

@@ -1,4 +1,4 @@
-/// A node made again out of its log, and of a snapshot and the rest of it, shows what it showed before.
+/// A node rebuilt from its log, or from a snapshot and the later log, shows what it showed before.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -133,7 +133,7 @@ import Testing
                 if isUsed { lone.step() }
                 states[partition] = bytes.array
             }
-            // Later writes would replace the keys that the snapshot got wrong.
+            // Half of the runs write no more, because later writes would replace any keys that the snapshot got wrong.
             for _ in 0..<(lone.workload.chance(50) ? 0 : 100) { lone.step() }
             settle(lone)
             let again = fresh(seed: seed ^ 7)

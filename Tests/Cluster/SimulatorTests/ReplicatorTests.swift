@@ -1,4 +1,5 @@
-/// One node's replication against a peer that says what it wants: what must not be believed, and who must not write.
+/// One node's replication against a scripted peer that may send anything: which messages the node must not believe, and
+/// when it must not accept writes.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -27,7 +28,7 @@ final class Desk {
     var hasKeptMembers = false
     /// The node has marked its directory as no longer a copy.
     var isAtHome = false
-    /// Whether the node is loading, as recorded on the disk.
+    /// Each value of the flag "loading" that the node has asked to save on its disk, in order.
     var loading: [Bool] = []
     /// The replica ids that the node has asked to save as its own, in order.
     var names: [(replica: Replica, isUnsure: Bool)] = []
@@ -36,7 +37,7 @@ final class Desk {
     private var pieces: [Int: [LinkChannel: [UInt8]]] = [:]
     let peer: PeerIdentity
 
-    /// With `recovered`, the node has a log, and writes from before it had a peer to ask.
+    /// With `recovered`, the node starts from a log. It runs `commands` as writes from before it had a peer to ask.
     init(
         recovered: RecoveredState? = nil, writing commands: [String] = [], seeds: [PeerAddress]? = nil,
         gate: WriteGate? = nil
@@ -155,7 +156,7 @@ final class Desk {
         return links
     }
 
-    /// The peer dials: its frames come over this link.
+    /// Lets the peer dial the node, and returns that link, on which the peer's frames arrive.
     func linkFrom(_ identity: PeerIdentity? = nil, horizon: Stamp = .zero) throws -> Int {
         let link = accept()
         let hello = Hello(
@@ -167,7 +168,7 @@ final class Desk {
         return link
     }
 
-    /// We dial, and the peer answers.
+    /// Completes the node's dial with the peer's handshake, and returns that link, on which the node's frames leave.
     func linkTo(horizon: Stamp = .zero) throws -> Int {
         _ = try heard(dialled()) { $0 }
         say(challenge(horizon: horizon), links)
@@ -175,7 +176,7 @@ final class Desk {
         return links
     }
 
-    /// The peer says who it is.
+    /// The handshake message in which the peer identifies itself.
     func challenge(horizon: Stamp = .zero) -> LinkMessage {
         .challenge(
             Challenge(
@@ -196,7 +197,7 @@ final class Desk {
         return Stamp(tick: sinceEpoch << Stamp.counterBits, replica: node.replica).asCut
     }
 
-    /// The other end refuses, before it has said who it is or after that.
+    /// Lets the peer refuse the node's dial: after it has identified itself if `isProved`, otherwise before.
     func refuseDial(_ code: RefusalCode, isProved: Bool) throws {
         let link = try dialled()
         if isProved { say(challenge(), link) }
@@ -253,7 +254,7 @@ final class Desk {
             desk.pass(700)
         }
         #expect(desk.node.core.node.writeGate != nil)
-        // The peer that refused is gone: the name is free.
+        // The peer that refused the node is gone, so its node id is no longer contested.
         desk.pass(6000)
         desk.network.dialFailed(target: try desk.takeDial(), reason: "gone", desk.moment)
         desk.pass(6000)
@@ -423,7 +424,8 @@ final class Desk {
         #expect(desk.node.report.framesHeldBytes > 0)
         desk.network.closed(link: from, reason: "it crashed", desk.moment)
         desk.pass(3000)
-        // The same directory, and so the same incarnation; what it had not synced is lost.
+        // The peer links again with the same directory, and so the same incarnation. The frames that it had not synced
+        // are lost.
         let link = try desk.linkFrom()
         desk.say(.jumped(position: 50), link)
         desk.reportNothing(link)

@@ -5,7 +5,8 @@ import Testing
 @testable import A2Replication
 
 @Suite struct SendPaceTests {
-    /// Writes one frame at each of these intervals, and returns for each the milliseconds until it may leave the region.
+    /// Writes a frame every `interval` milliseconds, and returns for each the milliseconds until it may leave the
+    /// region.
     private func remoteDelays(everyMilliseconds interval: Int64, isAwaited: Bool = false) -> [Int64] {
         var pace = SendPace()
         var written: [Int64] = []

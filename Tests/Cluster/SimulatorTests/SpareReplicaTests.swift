@@ -26,7 +26,7 @@
             return scenario
         }
 
-        /// Returns the id under which the node accepts writes again.
+        /// Crashes a node and starts it again. Returns the replica id under which it accepts writes again.
         @discardableResult
         private func crash(_ index: Int, losesDisk: Bool, _ scenario: DirectedScenario) -> Replica {
             scenario.cluster.end(index, scenario.node(index), isSilent: false)

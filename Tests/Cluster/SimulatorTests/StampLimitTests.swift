@@ -17,7 +17,7 @@ import Testing
 @Suite struct StampLimitTests {
     private static let peer = Replica(node: 2)
 
-    /// In 2060.
+    /// A stamp of this node in the year 2060.
     private static func far(_ node: UInt8) -> Stamp {
         let milliseconds = UInt64(2_839_800_000_000 - Stamp.epochMilliseconds)
         return Stamp(tick: milliseconds << Stamp.counterBits, replica: Replica(node: node))

@@ -19,7 +19,8 @@ import Testing
 
     private static func words(_ word: (Int) -> String) -> String { (0..<300).map(word).joined(separator: " ") }
 
-    /// The reply, and what every node has afterwards; and whether the command has taken prepared cells.
+    /// Runs the command. Returns its reply and the data that every node shows afterwards, and whether it used the cells
+    /// that were prepared in parts.
     private func outcome(
         _ command: String, size: Int, before: String, meanwhile: String = "PING", inParts: Bool
     ) -> (shown: [String], isTaken: Bool) {
@@ -40,7 +41,8 @@ import Testing
         }
         var shown = [text(regions.run(0, command))]
         regions.synchronize()
-        // The names of a list's elements are stamps, and go into a digest.
+        // SORT is not compared by digest, because the names of its list's elements are stamps, which go into the
+        // digest.
         let questions =
             ["LRANGE k 0 -1", "ZRANGE k 0 -1 WITHSCORES", "DBSIZE", "PTTL k"]
             + (command.hasPrefix("SORT") ? [] : ["A2.DIGEST \(Slots.partition("{a}"))"])

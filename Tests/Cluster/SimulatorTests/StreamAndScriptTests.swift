@@ -20,7 +20,8 @@ import Testing
         #expect(failures + scenario.rest() == [])
     }
 
-    /// The node takes every tenth draft back, and stops where state, digest or memory differ from before.
+    /// The simulated node rolls back every tenth draft, and stops the test if state, digest or memory differ from
+    /// before.
     @Test("Scripts over all types can be rolled back, and their regions converge") func undo() {
         let scenario = DirectedScenario.mesh(2)
         let calls = [

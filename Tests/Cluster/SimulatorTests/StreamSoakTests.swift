@@ -53,7 +53,8 @@ import Testing
     private static let read = "XREADGROUP GROUP g c COUNT 5 STREAMS {a}q >"
     private static let claim = "XAUTOCLAIM {a}q g c 1000 0"
 
-    /// Returns the jobs that were done.
+    /// Runs a consumer's command, and acknowledges the jobs that it gets, unless it `dies`. Returns the acknowledged
+    /// jobs.
     private func work(_ scenario: DirectedScenario, _ index: Int, _ command: String, dies: Bool = false) -> [String] {
         let words = scenario.run(index, command, later: 0).leaves
         return words.indices.filter { !dies && words[$0].hasPrefix("job") }.map {

@@ -8,7 +8,8 @@ import Testing
 @Suite struct TimedConflictTests {
     static let sizes = [2, 3]
 
-    /// Every node shows `expected` once the frames have come, and still when history is forgotten.
+    /// Expects every node to show `expected` once all frames have arrived, and again after the merge metadata has
+    /// settled.
     func expect(_ regions: Regions, key: String = "k", _ expected: String, line: Int = #line) {
         var regions = regions
         let location = SourceLocation(fileID: #fileID, filePath: #filePath, line: line, column: 1)

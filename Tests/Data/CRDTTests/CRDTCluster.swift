@@ -6,13 +6,13 @@ import A2Base
 /// The rules that the test's replicas can be made to break, in addition to the merge rules of `Faults`.
 struct ClusterFaults {
     var merging: Faults = []
-    /// One record per command instead of one per key and frame.
+    /// Writes one record per command, instead of composing a frame's commands into one record per key.
     var severalRecords = false
-    /// Resets up to the frame's cut are left out, as dots are.
+    /// A frame omits the counter resets whose dots are at or below its cut, as it omits such dots.
     var noStableResets = false
     /// A write that creates a key does not clear it.
     var noClearOnCreation = false
-    /// Frames apply before the receiver has everything up to their cut.
+    /// A node applies a frame without waiting until it has all writes up to the frame's cut.
     var noHold = false
     /// Settling drops what a deadline hides even beside content that outlived it.
     var forgetsSurvivors = false
@@ -36,7 +36,8 @@ struct TestNode {
     var clock = HybridClock()
     /// Fences follow the machines' clocks, whereas stamps may run ahead of those clocks.
     var fences = VersionVector()
-    /// The fences up to which each member is known to have everything, and the cut it announced last.
+    /// By member: `known` has the fences up to which its frames say that it has all writes, and `announced` has the
+    /// stable cut in its latest frame.
     var known: [Replica: VersionVector] = [:]
     var announced: [Replica: Stamp] = [:]
     var settleActions = 0
@@ -111,7 +112,8 @@ struct TestNode {
         return finish(TestFrame(context: context, records: records, fences: fences))
     }
 
-    /// Packs all own patches above the cut, whatever the other members have.
+    /// Returns a frame that packs all of this node's patches above its cut, without waiting for other members to have
+    /// them.
     mutating func pack(now: Int64) -> TestFrame {
         let (context, _) = begin(now)
         var records: [[UInt8]] = []
@@ -295,7 +297,7 @@ struct CRDTCluster {
         }
     }
 
-    /// Heartbeats until everything is stable, and settling everywhere.
+    /// Exchanges heartbeats until all writes are stable, and then settles every node.
     mutating func settleAll() {
         for _ in 0..<4 {
             now += 1

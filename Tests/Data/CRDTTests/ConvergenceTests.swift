@@ -114,7 +114,8 @@ struct Schedule {
         }
         var commands: [(key: String, operation: KeyOperation)] = []
         let now = cluster.now + skew[node]
-        // The frame's writes so far, tried out on a copy: commands that would be refused are not written.
+        // Each command is tried on a copy of the node that has the frame's earlier commands, and its result is checked
+        // there. Commands that would be refused are left out of the frame.
         var trial = cluster.nodes[node]
         let key = keys[random.below(keys.count)]
         for _ in 0..<[1, 1, 1, 2, 3][random.below(5)] {
@@ -175,7 +176,8 @@ struct Schedule {
         return patch(kind: random.below(5))
     }
 
-    /// Mostly of the family of the last patch, because only those pack together.
+    /// Returns a random patch, mostly of the same family as the key's last patch, because only patches of one family
+    /// pack together.
     mutating func patch(continuing state: KeyState) -> KeyOperation {
         switch chance(90) ? state.cell.patches.last?.operations.family : nil {
         case .appends: patch(kind: 0)

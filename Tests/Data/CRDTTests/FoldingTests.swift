@@ -14,7 +14,7 @@ import Testing
         return cluster
     }
 
-    /// Every node shows `expected`, before and after settling.
+    /// Checks on a copy of the cluster that every node shows `expected` for `key`, before and after settling.
     func expect(_ cluster: CRDTCluster, _ key: String, _ expected: String, line: Int = #line) {
         var cluster = cluster
         cluster.synchronize()

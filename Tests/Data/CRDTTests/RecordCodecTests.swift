@@ -167,7 +167,7 @@ private struct Generator {
             accepted += 1
             #expect(decoded(encoded(record)).record == record, "seed 12, round \(round)")
             guard case .key(let key, let delta) = record, round % 16 < 2 else { continue }
-            // A patch may rightly ask for half a gigabyte; not in this test.
+            // A valid patch at a high offset can allocate half a gigabyte, which this test avoids.
             let isSmall =
                 delta.patches?.operations.allSatisfy {
                     switch $0 {

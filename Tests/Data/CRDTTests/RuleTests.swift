@@ -1,4 +1,4 @@
-/// Rules that matter too seldom for chance to show: one scenario each, run with the rule and without.
+/// Rules that random schedules seldom need. Each has one scenario, which runs with the rule and without it.
 import A2Base
 import Testing
 
@@ -85,7 +85,8 @@ private let rules: [Rule] = [
             cluster.write(0, "k", .set(bytes("v"), .none))
             cluster.write(0, "k", .setDeadline(1_750_000_050_000))
             cluster.settleAll()
-            // For node 1 the deadline is part of the value. The observer still has the EXPIRE.
+            // Node 1 has settled the first deadline into the value. The observer never settles, so it still has that
+            // EXPIRE as a separate write.
             cluster.write(1, "k", .setDeadline(1_750_000_010_000))
         }),
     Rule(
@@ -94,7 +95,8 @@ private let rules: [Rule] = [
         scenario: { cluster in
             cluster.write(0, "k", .set(bytes("v"), .none))
             cluster.write(0, "k", .setDeadline(1_750_000_050_000))
-            // Every node but the observer takes part in making it stable.
+            // Nodes 0 and 1 exchange heartbeats until the first deadline is stable. The observer gets none of these
+            // frames.
             for _ in 0..<3 {
                 cluster.deliver(from: 0, to: 1)
                 cluster.write(1, [])

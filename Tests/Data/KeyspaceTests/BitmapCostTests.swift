@@ -15,7 +15,7 @@
             for number in 1...100_000 {
                 let before = Table.visits
                 nodes[0].write(PartitionBench.start) { bench in
-                    // As a command outside a transaction does.
+                    // Writes without a draft, as a command outside a transaction does.
                     bench.context.pointee.drafts = false
                     bench.with(name) { key in
                         _ = key.peek()

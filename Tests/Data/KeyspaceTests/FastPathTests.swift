@@ -1,5 +1,5 @@
-/// The fast path, a draft of one write and the general rules are spellings of the same rules: run side by side on nodes
-/// without peers, and on followers that take in what each has written.
+/// The fast path, a draft of one write and the general rules must give the same results. They run side by side on nodes
+/// without peers, and on followers that merge the frames of each.
 import A2Base
 import A2CRDT
 import A2TestSupport

@@ -61,7 +61,8 @@ final class FleetNode {
         announced = [:]
     }
 
-    /// Closes the frame that `body` drafts.
+    /// Runs `body` as a draft at the time `now`, and sends its writes as one frame. If it writes nothing, there is no
+    /// frame.
     func write(_ now: Int64, _ body: (PartitionBench) -> Void) {
         bench.now = now
         bench.context.pointee.drafts = true
@@ -199,7 +200,8 @@ struct Fleet {
     var now = PartitionBench.start
     var nodes: [FleetNode] = []
     var skew: [Int64] = []
-    /// By origin and node: frames before this have been lost on the way.
+    /// By origin and receiving node, an index into the origin's `sent`. The frames before it are no longer delivered,
+    /// as if the network had lost them.
     var lost: [[Int]]
     var nextBeat: [[Int]]
     var speed: [[Int]]
@@ -361,7 +363,8 @@ struct Fleet {
         }
     }
 
-    /// A whole state, sometimes with writes of the sender or the receiver while it is on its way.
+    /// Joins the state of `origin` into `node`. Sometimes the sender writes during the export, or the receiver before
+    /// the join. With `adoptsOwnWrites`, `node` is fetching its own lost writes, and neither side writes meanwhile.
     mutating func transfer(from origin: Int, to node: Int, adoptsOwnWrites: Bool = false) {
         nodes[origin].bench.now = now + skew[origin]
         nodes[node].bench.now = now + skew[node]

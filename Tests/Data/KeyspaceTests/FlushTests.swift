@@ -1,4 +1,4 @@
-/// FLUSHDB at one replica and what becomes of it at another.
+/// The effect of FLUSHDB on the replica that runs it, and on a replica that merges its frame.
 import A2Base
 import A2CRDT
 import Testing
@@ -78,7 +78,7 @@ private final class FlushingReplica {
         #expect(outcome == .applied)
     }
 
-    /// The keys that a walk shows, with values, in order of names.
+    /// The keys that a walk of database 0 finds, as "name=value", sorted by name.
     var shown: [String] {
         var names: [String] = []
         var position: UInt64? = 0

@@ -1,4 +1,4 @@
-/// Increments of a replica whose process has ended: the next process of it does not continue its runs.
+/// After a restart, a replica starts a new run of increments instead of continuing a run of its former process.
 import A2Base
 import A2CRDT
 import Testing
@@ -14,7 +14,8 @@ import Testing
         return try #require(bench.commit())
     }
 
-    /// A peer that has folded the run, because the process that wrote it had announced a cut after it.
+    /// Returns a peer that has applied `write`, and has settled its run of increments into a plain value at a cut just
+    /// after it.
     private func folded(_ write: (frame: FrameContext, records: [UInt8])) -> PartitionBench {
         let peer = PartitionBench(node: 2)
         peer.partition.pointee.startCounting()

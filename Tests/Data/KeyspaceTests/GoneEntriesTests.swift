@@ -19,10 +19,12 @@ extension UnsafeMutablePointer<Partition> {
                     if entry.isGone { gone += 1 }
                     if entry.isGone, entry.hasDeadline { goneVolatile += 1 }
                     let hash = pointee.hash(of: entry.key)
-                    // Deadlines pass unseen until a reader or the sweep looks.
+                    // Skips names that have a deadline, because an expired entry is marked as gone only when a read or
+                    // the sweep visits it.
                     let timed = pointee.tables[database].find(hash) { $0.hasDeadline && $0.matches(entry.key) }
                     if timed != nil { return }
-                    // Readers see one of several values under a name.
+                    // A name can have several values, of which readers see only the winner. The others must be marked
+                    // as gone.
                     let shown = pointee.values(database, entry.key, hash).winner(at: nowMilliseconds)
                     let isHidden = shown.map { $0.address != entry.address } ?? false
                     if entry.isGone != (isHidden || entry.isExpired(at: nowMilliseconds)) { wrong += 1 }

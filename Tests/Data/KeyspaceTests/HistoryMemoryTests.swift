@@ -1,4 +1,4 @@
-/// Unsettled metadata is memory in use like any other, from its first byte until it has gone.
+/// Unsettled metadata counts as used memory, from its allocation until it is freed.
 import A2Base
 import A2CRDT
 import Testing
@@ -6,7 +6,8 @@ import Testing
 @testable import A2Keyspace
 
 extension UnsafeMutablePointer<Partition> {
-    /// Whether the partition has counted what its entries own, by asking each.
+    /// Adds up the memory that the entries own, and describes how the partition's counters differ from that; nil if
+    /// they agree.
     var wrongMemory: String? {
         var owned = 0
         var shown = 0

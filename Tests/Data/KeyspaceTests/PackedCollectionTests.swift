@@ -24,7 +24,8 @@ extension PartitionBench {
         }
     }
 
-    /// The whole entry, if it is closed. While its marks wait to settle, the unused bytes after them are left out.
+    /// The bytes of the collection's entry if it is a `ClosedCollection`; otherwise empty. While its marks wait to
+    /// settle, the unused bytes after them are left out.
     fileprivate var closedBytes: [UInt8] {
         guard let owner, owner.isClosed else { return [] }
         let bytes = Array(UnsafeRawBufferPointer(start: owner.address, count: owner.allocatedBytes))

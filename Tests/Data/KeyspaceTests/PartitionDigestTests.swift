@@ -1,4 +1,4 @@
-/// Fingerprints of a partition: equal where the data is, and how a key that was spoiled in silence is found by them.
+/// Fingerprints of a partition are equal for equal data, and find a key that was silently corrupted.
 import A2Base
 import A2CRDT
 import Testing
@@ -93,7 +93,7 @@ private let start = PartitionBench.start
         #expect(adopt(states, winsTies: false).outcome == .joined(keysChanged: 0))
         let (outcome, logged) = adopt(states, winsTies: true)
         #expect(outcome == .joined(keysChanged: 3))
-        // A snapshot may have the damage, and the log then repairs it again.
+        // Corrupts a key again, as a snapshot from before the repair would. Replaying the logged repair must mend it.
         _ = bench.partition.pointee.corrupt(database: 0, key: ByteView("key7"), &bench.context.pointee)
         _ = logged.withView { KeyStates($0).replay(in: bench.partition, bench.context) }
         let mended = nodes[..<2].map { $0.partition.pointee.digest(before: start + 1000, key: key) }

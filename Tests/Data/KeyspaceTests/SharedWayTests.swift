@@ -74,7 +74,7 @@ private struct PartitionCluster {
     func deliver(from: Int, to: Int) -> MergeOutcome? {
         guard members[to].taken[from] < members[from].frames.count else { return nil }
         let (frame, records) = members[from].frames[members[to].taken[from]]
-        // The schedule ensures that all writes up to the cut have arrived.
+        // The frame needs no check against its cut: the schedule has already delivered all writes up to that cut.
         members[to].taken[from] += 1
         return members[to].take(frame, records)
     }

@@ -59,7 +59,8 @@ private let start = PartitionBench.start
             #expect(node.shown("own") == "'x' until -")
             #expect(node.take(from: nodes[0]) == .joined(keysChanged: 0))
         }
-        // The loser was kept: a removal covers only what its author saw.
+        // Node 0 has kept the losing value too, so its delete covers both values. A removal covers only the writes that
+        // its author has seen.
         let clear = nodes[0].sent.count
         nodes[0].delete("k", 20)
         #expect(nodes[1].receive(nodes[0].sent[clear], start + 30) == .applied)
@@ -93,7 +94,7 @@ private let start = PartitionBench.start
         nodes[0].partition.pointee.adopt(cut: cut(50), settleCut: cut(50), fences: VersionVector())
         #expect(nodes[0].take(from: stranger) == .joined(keysChanged: 1))
         #expect(nodes[0].partition.pointee.settleCut == .zero)
-        // The author of the removal has not seen the other value.
+        // `stranger` has not seen node 0's value "one", so its delete does not remove that value.
         stranger.delete("k", 60)
         #expect(nodes[0].receive(stranger.sent[1], start + 61) == .applied)
         #expect(stranger.take(from: nodes[0]) == .joined(keysChanged: 1))

@@ -35,7 +35,7 @@ import Testing
     @Test("Two and four replicas agree too", arguments: [2, 4])
     func otherSizes(members: Int) { expectNone(0..<100, FleetPlan(members: members)) }
 
-    /// A fleet in the middle of its work.
+    /// Returns a fleet that has run its random steps, but whose nodes have not converged yet.
     private func busyFleet(_ seed: UInt64, _ plan: FleetPlan) -> Fleet {
         var fleet = Fleet(seed: seed, plan: plan)
         fleet.work()

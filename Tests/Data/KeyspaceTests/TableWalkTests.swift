@@ -106,7 +106,7 @@ private struct Bench: ~Copyable {
         var random = SeededRandom(seed: 9)
         for round in 0..<40 {
             var bench = Bench(seed: random.next())
-            // Enough for a table that does not move at once.
+            // Inserts enough keys that the table resizes in several steps instead of at once.
             var count = 0
             while bench.table.bucketCount < 384 || bench.table.isMoving {
                 bench.insert(count)

@@ -7,7 +7,8 @@ import A2TestSupport
 import Testing
 
 struct CrashTests {
-    /// Several lives of one node on one disk; returns why it is broken.
+    /// Runs one node `lives` times on the same disk, with a crash or a kill after each. Returns a description of the
+    /// first broken promise, or nil if there is none.
     static func failure(seed: UInt64, lives: Int = 6, faults: StorageFaults = [], syncLies: Bool = false) -> String? {
         var random = SeededRandom(seed: seed)
         let disk = SimDisk(seed: random.next())

@@ -1,4 +1,4 @@
-/// Every bit of every file: what was written is read, or the damage is seen, never anything else.
+/// Flips bits throughout every file. A reader must return the data that was written, or report the damage.
 import A2Base
 import A2OS
 import A2Simulator

@@ -119,7 +119,7 @@ struct FailureTests {
         let small = try DamageTests.make()
         let path = "/data/log/00000001.a2l"
         var bytes = try #require(small.disk.bytes(of: path))
-        // In the content of the third batch.
+        // Flips a bit in the content of the third batch.
         bytes[72 + 2 * (48 + 34) + 60] ^= 4
         small.disk.setBytes(bytes, of: path)
         let refused = try DamageTests.readLog(small)
@@ -174,7 +174,7 @@ struct FailureTests {
             ])
         let newest = try StartingPoint.find(in: directory, manifest)
         #expect(newest.facts?.number == 3)
-        // Continuing from the newest must leave what the older one needs.
+        // Continuing the log from the newest snapshot must keep the segments that the older snapshot needs.
         writer = try LogWriter.open(
             continuing: LogRecovery.open(directory, from: newest.from, durable: 0, owner: Self.owner), in: directory,
             owner: Self.owner, segmentBytes: 4096)

@@ -117,7 +117,8 @@ private func read(
             let end = log.writer.endPosition
             let reader = try LogFrameReader(log.directory, from: 0, entryBytesMax: 4096)
             #expect(try read(reader, upTo: end) == log.expected)
-            // In the part of the first state that is not held.
+            // Flips a bit deep in the first state entry, in the part that the reader checks but does not keep in
+            // memory.
             let segment = path + "/log/00000001.a2l"
             var bytes = try Files.read(segment)
             bytes[4 << 20] ^= 1

@@ -118,7 +118,7 @@ struct StorageTests {
     }
 }
 
-/// Lends the path of a directory that does not exist yet, and removes what is there afterwards.
+/// Calls `body` with the path of a directory that does not exist yet, and removes that directory afterwards.
 func inTemporaryDirectory(_ body: (String) throws -> Void) throws {
     let path = NSTemporaryDirectory() + "a2-storage-\(UUID().uuidString)"
     defer { try? FileManager.default.removeItem(atPath: path) }

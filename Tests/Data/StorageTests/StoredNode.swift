@@ -1,4 +1,5 @@
-/// A server's use of its data directory, step by step under a seed, next to a model of what it was promised.
+/// Uses a data directory as a server does, in seeded random steps, and checks it against a model of the data that must
+/// survive.
 import A2Base
 import A2OS
 import A2Simulator
@@ -11,7 +12,7 @@ struct StorageModel {
         var content: [UInt8]
     }
 
-    /// All that may still be in the log, oldest first.
+    /// The appended batches that may still be in the log, oldest first.
     var batches: [Batch] = []
     /// The position up to which the log must survive a crash.
     var durable: UInt64 = 0

@@ -1,4 +1,4 @@
-/// Zeros ahead of the batches, for a writer that syncs after each.
+/// A log writer that syncs after each batch fills its segment with zeros in advance.
 import A2Base
 import A2OS
 import A2Simulator
@@ -34,7 +34,7 @@ struct WriteAheadTests {
         let count = 12_000
         let without = try Self.operations(appending: count, writingAhead: false, on: plain)
         let with = try Self.operations(appending: count, writingAhead: true, on: ahead)
-        // The batch, its sync, and the write of the sync mark.
+        // Each batch takes three operations: its write, its sync, and the write of the sync mark.
         #expect(without == 3 * count)
         #expect(with - without > 1 && with - without <= 4)
         for path in plain.paths where path.contains("log/") && !path.hasSuffix("/synced") {

@@ -42,7 +42,7 @@ let hashFamilies: [CommandFamily] = [
 ]
 
 extension CommandGenerator {
-    /// Few, so that sets have something in common.
+    /// Returns a member or field name. There are few of them, so that different sets overlap.
     mutating func member() -> [UInt8] {
         switch random.below(20) {
         // A longer field has no fixed place in its hash.

@@ -107,7 +107,7 @@ struct CommandGenerator {
                 default: words("PEXPIRE") + [key] + words("1")
                 }
             let commands = [step(.command(command, .exact)), step(.procedure(.awaitExpiry(key: key)), isTied: true)]
-            // PEXPIRE and GETEX of a missing key leave nothing to wait for, which is fine too.
+            // PEXPIRE of a missing key leaves nothing to wait for, which does no harm.
             return commands
         case 8:
             let command = words("SET") + [key(), value()]

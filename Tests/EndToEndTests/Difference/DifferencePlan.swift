@@ -55,7 +55,7 @@ struct Finding: CustomStringConvertible {
     let shrunk: (steps: [Step], mismatch: Mismatch)?
     var repeats = 0
 
-    /// Findings with the same group are counted, not shown again.
+    /// Identifies similar findings. Only the first finding of a group is shown; later ones are counted.
     var group: String { mismatch.step.name + " " + mismatch.expected.prefix(12) + " " + mismatch.actual.prefix(12) }
 
     var description: String {

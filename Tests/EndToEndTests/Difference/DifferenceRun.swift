@@ -13,9 +13,10 @@ struct Mismatch {
 final class DifferenceRun {
     let oracle: Endpoint
     let subject: Endpoint
-    /// Float replies that were equal as numbers and not as text; the state may differ from there on.
+    /// The number of float replies that were equal as numbers but not as text. The servers' data may differ after each.
     private(set) var lastDigitDifferences = 0
-    /// Commands that only a2 has refused, as `IntendedDifference` allows. The states differ after each.
+    /// The number of commands that only a2 has refused, as `IntendedDifference` allows. The servers' data differs after
+    /// each.
     private(set) var intendedRefusals = 0
     private var watches = [Watch(), Watch()]
     /// Per command, how many replies of the oracle were errors and how many were not: a generator that only
@@ -37,7 +38,8 @@ final class DifferenceRun {
         watches = [Watch(), Watch()]
     }
 
-    /// Plays `steps` in their batches and stops at the first difference.
+    /// Plays `steps` in their batches, and returns the first difference; nil if there is none. `offset` is added to the
+    /// index of the reported step.
     func play(_ steps: [Step], offset: Int = 0) throws -> Mismatch? {
         var start = 0
         while start < steps.count {
@@ -144,7 +146,8 @@ final class DifferenceRun {
         }
     }
 
-    /// Keeps the oracle's transaction state and returns what EXEC is to be compared by.
+    /// Updates `transactions` from the oracle's reply. Returns the queued commands if this command ends a transaction,
+    /// so that the reply to EXEC can be compared element by element; otherwise an empty list.
     private func note(
         _ command: Command, _ expected: Reply, _ comparison: Comparison, on connection: Int
     ) -> [QueuedCommand] {
@@ -220,7 +223,7 @@ final class DifferenceRun {
             }
             return nil
         case .silenced(let commands, let replies):
-            // A marker shows how many replies came before it.
+            // An ECHO follows the commands, so that a missing or extra reply shows in the position of its answer.
             let marker: Command = [Array("ECHO".utf8), Array("end of the silenced commands".utf8)]
             let (expected, actual) = try both {
                 try self.replies($0, commands: commands + [marker], count: replies + 1, connection: connection)
@@ -295,7 +298,8 @@ private struct Watch {
         }
     }
 
-    /// See `IntendedDifference`: a2 refuses a transaction that Redis takes.
+    /// Whether the replies show this intended difference: a2 aborts an EXEC because SETBIT or BITFIELD has touched a
+    /// watched key, while Redis runs it. See `IntendedDifference`.
     func excuses(_ expected: Reply, _ actual: Reply, of command: Command) -> Bool {
         guard hasBitsWritten, case .array = expected, actual == .null || actual == .nullArray else { return false }
         return String(decoding: command.first ?? [], as: UTF8.self).uppercased() == "EXEC"

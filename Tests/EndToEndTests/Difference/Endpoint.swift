@@ -1,11 +1,11 @@
-/// One of the two servers of a difference run, with its two connections and a third for looking around.
+/// One of the two servers of a difference run, with two connections for the steps and a third for the checks.
 import A2TestSupport
 
 final class Endpoint {
     private(set) var server: ServerProcess
     private let protocolVersion: Int
     private(set) var connections: [RESPClient] = []
-    /// Works in a database that the generator leaves alone.
+    /// The connection for checks. It selects a database that the generated commands do not use.
     private(set) var observer: RESPClient
     /// Planted differences, for checking that a run finds them.
     var alterRequest: ((Command) -> Command)?

@@ -149,7 +149,7 @@ extension CommandGenerator {
         return Array(text.utf8)
     }
 
-    /// Up to all of `options`, each with its arguments, in any order.
+    /// Returns all of `options` in a random order, each followed by its arguments.
     mutating func shuffled(_ options: [Command]) -> Command {
         var options = options
         for index in stride(from: options.count - 1, to: 0, by: -1) {

@@ -74,7 +74,8 @@ extension CommandGenerator {
         var deadline = chance(60) ? number(0) : milliseconds()
         if chance(20) {
             options.append(words("ABSTTL"))
-            // In the past, and a long TTL if a mutation removes ABSTTL.
+            // The value 1,000,000,000 is in the past with ABSTTL, and is still a long TTL if a mutation removes that
+            // option.
             deadline = chance(10) ? number(1_000_000_000) : unixMilliseconds()
         }
         if chance(5) { options.append(words("IDLETIME") + [integer(-1...100)]) }

@@ -5,7 +5,7 @@ extension Step {
     var hasChangedInRedis8: Bool {
         guard case .command(let command, _) = action else { return false }
         let words = command.map { String(decoding: $0, as: UTF8.self).uppercased() }
-        // Its parser of doubles refuses hexadecimal numbers and leading spaces.
+        // Redis 8.0 refuses hexadecimal numbers and leading spaces in doubles.
         if words.contains(where: { ["0X10", " 1", "(0X10", "( 1"].contains($0) }) { return true }
         return switch words.first {
         // Redis 8.0 omits the error for a wrong password while earlier replies are unsent.

@@ -84,7 +84,7 @@ let serverFamilies: [CommandFamily] = [
 ]
 
 extension CommandGenerator {
-    /// A command with keys, for asking which they are.
+    /// Returns a random command with arguments, as input for the COMMAND subcommands that extract keys.
     fileprivate mutating func keyedCommand() -> Command {
         for _ in 0..<20 {
             let families = chance(70) ? stringFamilies : chance(50) ? bitmapFamilies : keyFamilies

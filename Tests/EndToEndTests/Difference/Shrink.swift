@@ -5,7 +5,8 @@ struct Shrinker {
     let run: DifferenceRun
     let deadline: Deadline
 
-    /// The fewest steps found that still end in a mismatch of the same command.
+    /// Returns the shortest sequence found that still ends in a mismatch of the same command, and that mismatch; nil if
+    /// a replay does not reproduce it.
     func shrink(_ steps: [Step], _ mismatch: Mismatch) throws -> (steps: [Step], mismatch: Mismatch)? {
         var best = units(Array(steps.prefix(mismatch.index + 1)))
         guard var found = try replay(best, like: mismatch) else { return nil }

@@ -79,7 +79,8 @@ extension CommandGenerator {
         ])
     }
 
-    /// The second key is not declared.
+    /// Returns a script that runs up to five random commands and returns their replies. Each command uses either the
+    /// declared key or ARGV[1], which is an undeclared key.
     fileprivate mutating func calling() -> String {
         let calls = (0..<random.below(6)).map { _ in
             let (name, rest) = choose([

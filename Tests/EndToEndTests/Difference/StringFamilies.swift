@@ -65,7 +65,7 @@ extension CommandGenerator {
         }
         let key = self.key()
         let item = Item(command: words("SET") + [key, value()] + shuffled(options))
-        // Until something looks at it, an expired key still counts in redis' DBSIZE.
+        // Redis' DBSIZE counts an expired key until a command accesses it, so EXISTS follows a deadline in the past.
         return isPast ? [item, Item(command: words("EXISTS") + [key], isTied: true)] : [item]
     }
 

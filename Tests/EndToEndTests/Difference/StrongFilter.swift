@@ -11,7 +11,8 @@ struct StrongFilter {
         "MEMORY", "PUBSUB", "SCRIPT", "SLOWLOG", "LASTSAVE", "ACL",
     ]
 
-    /// A pipeline takes many commits here, and on a busy machine it ends seconds after the oracle's.
+    /// Makes the tolerance of a `near` comparison 30 times as wide. In a strong database a pipeline takes many commits,
+    /// so on a busy machine it ends seconds after the oracle's.
     static func allowingForCommits(_ step: Step) -> Step {
         guard case .command(let command, .near(let tolerance)) = step.action else { return step }
         var step = step

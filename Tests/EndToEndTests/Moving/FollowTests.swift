@@ -6,7 +6,8 @@ import Testing
 let followSeed = Search.seed ?? 1
 let followRounds = Search.runs ?? 5
 
-/// A replica may be a moment behind.
+/// Waits up to two minutes until the servers at the addresses `left` and `right` have equal data, because a replica may
+/// lag. Throws if they still differ.
 func expectNoDifference(_ left: String, _ right: String, _ context: @autoclosure () -> String = "") throws {
     var output = ""
     let isSame = try poll(forSeconds: 120) {
@@ -30,7 +31,7 @@ extension EndToEnd {
                 ? [try RedisServer(program, "--appendonly yes --appendfsync no")] : try RedisServer.cluster(program)
             let mesh = try Mesh.durable(2)
             var writes = try RandomWrites(seed: followSeed, asking: try shards[0].connect())
-            // Every shard gets every command, and refuses those of the others.
+            // Sends the same commands to every shard. Each shard refuses those whose keys belong to another.
             func write(mayFlush: Bool = true) throws {
                 let commands = writes.next(count: 600, mayFlush: mayFlush)
                 for shard in shards { _ = try shard.connect().pipeline(commands) }
@@ -54,7 +55,8 @@ extension EndToEnd {
                 try write(mayFlush: round % 5 != 3)
                 try mesh.connect(0).catchUp(with: shards)
                 try expectNoDifference(shards[0].address, mesh.address(round % 2), "round \(round)\n" + mesh.log(0))
-                // A new dump would hide a command that was applied twice.
+                // The restarted follower must resume the stream, because a full transfer would hide a command that was
+                // applied twice.
                 if round % 5 == 2 {
                     #expect(try mesh.connect(0).replication("a2_source_shard0").contains("full_transfers=0"))
                 }
@@ -75,7 +77,8 @@ extension EndToEnd {
             for node in 0..<2 { try mesh.waitUntilWritable(node) }
         }
 
-        /// The tag b is in slot 3300, which the first shard has.
+        /// Copies the key {b}kept from the first shard, which has its slot 3300, to the second. Checks that the
+        /// follower then stops.
         private func expectStopWhenSlotMoves(_ shards: [RedisServer], _ mesh: Mesh) throws {
             let from = try shards[0].connect()
             let to = try shards[1].connect()

@@ -231,7 +231,8 @@ extension EndToEnd {
                 try eventually("the key is set") { try clients[number % 3].run("SET s:\(number) 0") == .ok }
                 for client in clients { try client.start(race.line.replacing("s:k", with: "s:\(number)")) }
                 let replies = try clients.map { try $0.receive() }
-                // After a change of the owner, the winner may get an error.
+                // If the keyspace's owner changes during the race, the winning client may get an error instead of its
+                // reply.
                 let errors = replies.count(where: \.isError)
                 let wins = replies.count { $0 == race.win }
                 #expect(wins == 1 || wins == 0 && isTimely(errors == 0) && errors > 0, "\(race.line): \(replies)")

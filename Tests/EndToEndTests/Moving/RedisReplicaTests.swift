@@ -149,7 +149,7 @@ extension EndToEnd {
                 #expect(try node.call(bytes: words("RESTORE \(key) 0") + [payload]) == .ok, "\(key)")
             }
             try expectNoDifference(source.address, address)
-            // Valkey refuses every version of Redis from 12 on.
+            // Valkey refuses payloads with an RDB version of 12 or more, so the hash is not restored there.
             for key in ["x"] + (program.contains("valkey") ? [] : ["h"]) {
                 let payload = try node.call("DUMP", key).bytes ?? []
                 let pending = try redis.texts("XPENDING x g")

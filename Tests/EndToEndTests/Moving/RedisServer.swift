@@ -14,7 +14,7 @@ final class RedisServer {
     let directory: TemporaryDirectory
     private let program: String
     private let arguments: [String]
-    /// One for each start.
+    /// The server's processes, one for each start.
     private var processes: [ServerProcess] = []
 
     var address: String { "127.0.0.1:\(port)" }
@@ -110,7 +110,8 @@ struct RandomWrites {
     private let wanted: Set<String>
     private let isForRedis: Bool
 
-    /// Asks `client` for the list of write commands, and generates all of them except `unwanted`.
+    /// Asks `client` for the list of write commands. The generator's commands are limited to these and a few others,
+    /// such as MULTI and EVAL, without `unwanted`, SWAPDB and MIGRATE.
     init(seed: UInt64, asking client: RESPClient, except unwanted: Set<String> = []) throws {
         generator = CommandGenerator(seed: seed)
         let writing = try client.call("COMMAND", "LIST", "FILTERBY", "ACLCAT", "write").leaves
@@ -126,8 +127,9 @@ struct RandomWrites {
             && command.contains { String(decoding: $0, as: UTF8.self).uppercased() == "FAIL" }
     }
 
-    /// Ends outside a transaction, and with a key on each shard, because a follower refuses an empty source. So
-    /// there must be no flush while a follower with keys may start a full transfer.
+    /// Returns at least `count` commands. They end outside a transaction, and leave a key on each shard, because a
+    /// follower refuses an empty source. For the same reason, `mayFlush` must be false while a follower with keys may
+    /// start a full transfer.
     mutating func next(count: Int, mayFlush: Bool = true) -> [Command] {
         var commands: [Command] = []
         while commands.count < count {
@@ -156,7 +158,7 @@ struct RandomWrites {
         var lines = [writes[number % writes.count]]
         let milliseconds = generator.choose([3, 20, 100, 400, 900_000])
         if generator.chance(50) { lines.append(generator.chance(10) ? "PERSIST k" : "PEXPIRE k \(milliseconds)") }
-        // Redis 7.0 answers these with an error.
+        // Redis 7.0 has no HPEXPIRE, and answers it with an error.
         if number % writes.count == 7 { lines.append("HPEXPIRE k \(milliseconds) FIELDS 1 f\(element)") }
         return lines.map { $0.replacing(" k", with: " short:\(number)", maxReplacements: 1) }
     }

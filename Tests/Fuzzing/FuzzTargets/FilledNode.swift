@@ -90,7 +90,8 @@ final class FilledNode {
         }
     }
 
-    /// Whatever the node has accepted must be readable, settle, and be the same after saving and loading.
+    /// Checks that every key can be read, and that the state has the same digest after saving and loading, both before
+    /// and after settling. Returns the failure, or nil if there is none.
     func check() -> String? {
         if let failure = checkReadsAndCopy() { return failure }
         settle(at: core.now + 120_000)

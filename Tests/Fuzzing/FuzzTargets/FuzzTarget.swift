@@ -46,7 +46,8 @@ public enum FuzzTarget: String, CaseIterable, Sendable {
         }
     }
 
-    /// An input of several steps has flags(1) length(2) bytes for each.
+    /// Splits the input into at most eight steps. Each is one byte of flags, a little-endian length of two bytes, and
+    /// that many bytes.
     private static func steps(of input: [UInt8]) -> [(flags: UInt8, bytes: [UInt8])] {
         var steps: [(flags: UInt8, bytes: [UInt8])] = []
         var rest = input[...]

@@ -20,7 +20,7 @@ guard let target = Chosen.target else {
     print(FuzzTarget.allCases.map(\.rawValue).joined(separator: " "))
     exit(0)
 }
-// A few bytes can ask for a string of the largest size.
+// Lowers the limit on values, because a few bytes of input can ask for a string of the largest size.
 Limits.valueBytesMaxForTests.store(1 << 16, ordering: .relaxed)
 for (number, seed) in target.seeds.enumerated() {
     try? Files.replace("\(ProcessFacts.arguments[2])/seed-\(number)", with: seed)

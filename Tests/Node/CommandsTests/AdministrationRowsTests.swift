@@ -1,5 +1,5 @@
-/// Rows that only administrators and tools call, each at least once: what they answer where a2 has nothing of
-/// the kind is as much a promise as any other reply.
+/// Calls each command that only administrators and tools use. The reply is part of the interface even where a2 lacks
+/// the feature.
 import Testing
 
 @Suite struct AdministrationRowsTests {

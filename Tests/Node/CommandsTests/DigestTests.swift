@@ -117,7 +117,8 @@ struct DigestTests {
         #expect(harness("A2.EXPORT", "256") == "-ERR partition must be between 0 and 255")
         #expect(harness("A2.EXPORT", "x") == "-ERR value is not an integer or out of range")
         let partition = Array("k".utf8).withView { Slots.partition(of: $0) }
-        // The state itself is sent from where it was written; the reply's own bytes surround it.
+        // The reply refers to the exported state instead of copying it, so check that its declared length includes the
+        // state.
         func size() -> Int { Int(harness("A2.EXPORT", "\(partition)").dropFirst().prefix { $0.isNumber }) ?? -1 }
         let empty = size()
         _ = harness("SET", "k", String(repeating: "x", count: 1000))

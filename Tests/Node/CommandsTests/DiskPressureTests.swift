@@ -5,7 +5,7 @@ import A2Options
 import Testing
 
 @Suite struct DiskPressureTests {
-    /// Sizes are in MB, and a segment has 32.
+    /// All sizes are in MB. A segment of the log has 32 MB.
     private struct Disk {
         var schedule = SnapshotSchedule()
         var report = PersistenceReport()

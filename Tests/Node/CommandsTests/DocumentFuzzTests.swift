@@ -36,7 +36,8 @@ import Testing
             }
             let printed = value.withValue(\.text)
             try #require(printed.withView { try? ParsedValue(text: $0) }?.packed == value.packed, "\(label)")
-            // The other reader refuses repeated names and integers beyond 64 bits, and reads -0 as an integer.
+            // The reference, `JSONReader`, refuses repeated names and integers beyond 64 bits, and reads -0 as an
+            // integer.
             let isComparable = text.firstRange(of: "-0".utf8) == nil
             guard let reference else {
                 let problem = Result { try JSONReader.read(String(decoding: text, as: UTF8.self)) }

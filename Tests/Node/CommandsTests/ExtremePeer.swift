@@ -109,7 +109,7 @@ struct ExtremePeer {
         ])
     }
 
-    /// The root, or an edit of the value that `value` writes there.
+    /// Returns the name of a document's cell: the root, or an edit of the value that `value` writes to the root.
     private mutating func documentCell() -> [UInt8] {
         if random.below(6) == 0 { return ValueType.rootCellName.array }
         let id = ValueCell.valueID(cellName: ValueType.rootCellName, salt: 0)

@@ -120,7 +120,7 @@ extension NodeHarness {
             if #found ~= 2 or found[2] ~= 'd2' then return found end
             while true do redis.call('PING') end
             """
-        // A script that is handed over has no reply yet.
+        // The script runs so long that it is rolled back and left to the script thread, so the harness gets no reply.
         #expect(harness("EVAL", script, "0") == "")
         #expect(harness.hits("@g:{a}") == ":1 d1")
     }

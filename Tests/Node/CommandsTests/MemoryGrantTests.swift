@@ -9,7 +9,7 @@ import Synchronization
 import Testing
 
 @Suite struct MemoryGrantTests {
-    /// The data may take 29 MB, and together with the work 54 MB.
+    /// Returns a node whose data may take 29 MB, and whose data and grants together may take 54 MB.
     private func node() -> NodeHarness {
         var settings = Settings()
         settings.set(.memoryLimit, .integer(128 << 20), from: .configSet)

@@ -9,7 +9,8 @@ import A2Options
 import A2RESP
 import A2TestSupport
 
-/// There is one thread, so nothing is locked. A test sets how long commands seem to take.
+/// Takes no locks, because the harness has one thread. Its clock advances by `step`, so a test sets how long commands
+/// seem to take.
 final class TickingLending: PartitionLocking, @unchecked Sendable {
     var now: UInt64 = 0
     /// The time that each reading of the clock adds.
@@ -37,7 +38,7 @@ final class NodeHarness {
     /// The last reply passed its limit: a server would disconnect the client.
     private(set) var hasOverflowed = false
     private(set) var requests: [HostRequest] = []
-    /// The requests that the last EXEC left to be answered.
+    /// The requests to the server that the last EXEC with any such requests has left unanswered.
     private(set) var ordered: [OrderedRequest] = []
     /// The size of a slice of KEYS, SCAN and other walks.
     var walkBucketsMax = 4

@@ -170,7 +170,7 @@ import Testing
         #expect(redis("PTTL", "k") == ":5000")
         #expect(restored("1800000000001", "ABSTTL", "REPLACE") == Array("+OK\r\n".utf8))
         #expect(redis("PTTL", "k") == ":1")
-        // Already over: the key that was there is gone, and no other takes its place.
+        // The deadline has already passed, so RESTORE deletes the existing key and creates no new one.
         #expect(restored("1800000000000", "ABSTTL", "REPLACE") == Array("+OK\r\n".utf8))
         #expect(redis("EXISTS", "k") == ":0")
     }
@@ -188,7 +188,7 @@ import Testing
         #expect(restore("k", sealed([0, 1, 65], version: 1000)) == "-ERR DUMP payload version or checksum are wrong")
         #expect(redis("EXISTS", "k") == ":0")
         #expect(restore("k", sealed([0, 1, 65], version: 99)) == "+OK")
-        // Redis does not mind what follows.
+        // Redis ignores any bytes between the value and the footer.
         #expect(restore("k", sealed([0, 1, 66, 1, 2, 3]), "REPLACE") == "+OK")
         #expect(redis("GET", "k") == "$1 B")
     }

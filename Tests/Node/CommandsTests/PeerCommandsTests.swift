@@ -92,7 +92,7 @@ struct PeerCommandsTests {
             + "$15 frames-received :6 $10 bytes-sent :700 $14 bytes-received :800 $13 keys-repaired :9 "
             + "$18 partitions-missing :10"
         #expect(harness("A2.PEERS").hasPrefix("*3 *44 \(near) *44 $2 id :3 "))
-        // Nothing has ever been heard of it.
+        // The second peer has never been heard from, so it has no lag and no round-trip time.
         #expect(harness("A2.PEERS").contains("$6 reason $8 no route $6 lag-ms $-1 $6 rtt-ms $-1 $9 silent-ms :90000"))
         _ = harness("HELLO", "3")
         let nearThree = near.replacing("$-1", with: "_")

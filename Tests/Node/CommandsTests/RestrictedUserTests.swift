@@ -75,7 +75,8 @@ import Testing
         return calls.flatMap { harness.run($0) }
     }
 
-    /// The rows whose replies contain a secret.
+    /// Calls each of `rows` repeatedly as `user`, and returns the names of those whose replies contain one of
+    /// `secrets`.
     private func leakingRows(user: String, rows: [Command.Reference], secrets: [String]) -> Set<String> {
         var maker = CallMaker(seed: 1, value: Self.word)
         var leaking: Set<String> = []

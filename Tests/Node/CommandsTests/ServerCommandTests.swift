@@ -252,7 +252,7 @@ struct ConfigurationCommandTests {
         _ = harness("SET", "d", "value")
         harness.locking.step = 0
         #expect(harness("LATENCY", "HISTORY", "eviction-cycle") == "*1 *2 :1800000000 :7")
-        // Even the tables of no keys take more than this, so the write is refused in the end.
+        // Even empty tables exceed a maxmemory of one byte, so the write is refused after the eviction.
         #expect(harness.node.memory.writesRefused.load(ordering: .relaxed) == 1)
     }
 

@@ -29,7 +29,7 @@ import Testing
                 .create(KeyspaceDefinition(name: name, database: 0, prefix: Array(prefix.utf8))), ticket: 1, now: now)
         }
 
-        /// Stores the wish of node 2, as replication would.
+        /// Stores node 2's wish for a keyspace with this id and prefix in the catalog, as replication would.
         func hear(_ id: UInt64, prefix: String) {
             let definition = KeyspaceDefinition(name: "k\(id)", database: 0, prefix: Array(prefix.utf8))
             let field = KeyspaceCatalog.Field.wish.name(of: KeyspaceID(rawValue: id))
@@ -116,7 +116,8 @@ import Testing
         member.hear(0x101, prefix: "s:")
         member.run(milliseconds: 21_000)
         #expect(member.harness("SET", "s:a", "v").hasPrefix("-TRYAGAIN"))
-        // Node 3 may have heard that the keyspace was opened.
+        // The wish stays although its creator is gone, because the member node 3 may have heard that the keyspace was
+        // opened.
         peer.replica = Replica(node: 3)
         member.harness.node.cluster.withLock { $0.peers = [peer] }
         member.run()

@@ -25,7 +25,7 @@ final class StrongHarness {
     final class Voter {
         let runner = Runner(StrongHarness.id)
         let executor: RequestExecutor
-        /// The entries in its state.
+        /// The number of log entries that this voter has applied.
         var applied = 0
         var clockOffsetMilliseconds: Int64 = 0
 
@@ -42,7 +42,7 @@ final class StrongHarness {
     var requests: [AddressedMessage] = []
     /// Released by the commit, and not yet delivered.
     var replies: [AddressedMessage] = []
-    /// Sent without waiting for a commit.
+    /// The messages that runners have sent without waiting for a commit.
     private(set) var unheld: [AddressedMessage] = []
     private(set) var snapshot: (chunks: [[UInt8]], firstIndex: Int, isComplete: Bool) = ([], 0, false)
     private(set) var owner = 0

@@ -187,7 +187,7 @@ import Testing
         #expect(try codes(sent) == ["-NOQUORUM", "-UNCERTAIN"])
         #expect(try codes(unsent) == ["-NOQUORUM"])
         #expect(try codes(blocked) == ["-UNCERTAIN"])
-        // The waiter that was given up takes no element.
+        // The BLPOP that has ended with UNCERTAIN must not take the element that is pushed next.
         world.announceRoute()
         #expect(try world.run(blocked, "RPUSH q a;LLEN q") == ":1 :1")
     }

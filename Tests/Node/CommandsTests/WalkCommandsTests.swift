@@ -91,7 +91,8 @@ import Testing
         } while cursor != "0"
     }
 
-    /// In one slot, so that their table takes every size, those that are no power of two among them.
+    /// All keys are in one slot, so that one table grows through its sizes, including those that are not a power of
+    /// two.
     @Test("Each key is returned once, whatever the size of the table and the count")
     func scanReturnsEachKeyOnce() {
         var filled = 0
@@ -110,7 +111,7 @@ import Testing
         }
     }
 
-    /// Tables of 96 or 192 buckets.
+    /// These numbers of keys give tables of 96 or 192 buckets, which are not powers of two.
     @Test("A cursor always moves on", arguments: [400, 450, 800, 1000])
     func scanMakesProgress(_ count: Int) {
         fill(count, prefix: "{t}")

@@ -19,7 +19,7 @@ private final class Store {
     deinit { for value in values { value.deallocate() } }
 }
 
-/// The bytes of the next pieces, up to `limit` of them.
+/// The bytes of the writer's next output pieces, at most `limit` pieces. They are not consumed.
 private func gathered(_ writer: borrowing ReplyWriter, limit: Int) -> [UInt8] {
     withUnsafeTemporaryAllocation(of: OutputPiece.self, capacity: limit) { pieces in
         let count = writer.gather(into: pieces)

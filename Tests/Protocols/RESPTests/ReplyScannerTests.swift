@@ -10,7 +10,8 @@ import Testing
         let isAsExpected: Bool
     }
 
-    /// Feeds `text` in pieces of `step` bytes, as the worker does: what is incomplete is shown again.
+    /// Feeds `text` to a scanner in pieces of `step` bytes. Bytes that the scanner leaves unread are passed again with
+    /// the next piece, as a benchmark's worker does.
     private func scan(_ text: String, step: Int, expected: String? = nil) -> [Seen]? {
         var scanner = ReplyScanner()
         var seen: [Seen] = []

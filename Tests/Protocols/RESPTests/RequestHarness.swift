@@ -1,4 +1,5 @@
-/// A connection without a socket: feeds a parser as one would, checks on the way what must hold for any bytes.
+/// A connection without a socket. It feeds a parser as a real connection does, and checks the invariants that must hold
+/// for any input.
 import A2Base
 import A2RESP
 import Testing
@@ -68,7 +69,7 @@ struct RequestHarness: ~Copyable {
         run()
     }
 
-    /// Nothing more comes, and nothing holds a command back any longer.
+    /// Ends the input: releases any held command, and runs the remaining ones.
     mutating func finish() {
         holds = nil
         isSuspended = false

@@ -1,4 +1,4 @@
-/// However the bytes are cut, the commands are the same; and no bytes, however bent, break the parser.
+/// The parsed commands do not depend on how the bytes are split, and no damaged input breaks the parser.
 import A2Base
 import A2RESP
 import Testing

@@ -6,7 +6,8 @@ import Testing
 @Suite struct RequestTranscriptTests {
     @Test("Raw bytes are answered as redis-server 7.0.15 answers them", arguments: transcripts)
     func recorded(_ transcript: Transcript) {
-        // A line of 64 KB is too long only while its end is missing: there the pieces matter, in Redis too.
+        // A line of 64 KB is too long only while its end has not arrived, so its reply depends on the size of the
+        // pieces, in Redis too. Such a line is sent in small pieces only if it is refused anyway.
         let sizes = transcript.closes || transcript.sent.count < Limits.inlineBytesMax ? [16384, 7, 1] : []
         for size in [Int.max] + sizes {
             let (reply, closes) = serve(transcript.sent, needsPassword: transcript.needsPassword, pieceSize: size)

@@ -69,7 +69,7 @@ final class PeerNode {
 
     deinit { end() }
 
-    /// Returns how many seconds the farewell took.
+    /// Stops the node, and returns how many seconds the peer thread took to end; 0 if the node had already stopped.
     @discardableResult
     func end() -> Double {
         guard !hasEnded else { return 0 }
@@ -88,7 +88,8 @@ final class PeerNode {
         #expect(isThere, "no \(count) × '\(event)' in \(script.events)", sourceLocation: location)
     }
 
-    /// A connection to the peer port, and the number of its link.
+    /// Connects to the node's peer port. Returns the test's end of the connection, and the number that the node has
+    /// given the link.
     func connect() throws -> (peer: TestPeer, link: Int) {
         let before = script.with { $0.openLinks }
         let peer = TestPeer(try Socket.connect(address: "127.0.0.1", port: port).release())

@@ -54,7 +54,7 @@ import Testing
         )
         #expect(
             refusal("--advertise", "10.0.0.1").hasPrefix("--advertise: advertise 10.0.0.1:16379 is another machine"))
-        // A name that only looks like a number of this machine.
+        // This host name only begins like a loopback address.
         #expect(refusal("--peer", "127.example.org").contains("is another machine"))
         let allowed = try options("--peer", "10.0.0.2", "--peer-secret-file", secret, "--peer-plaintext")
         #expect(allowed.allowsOutside && !allowed.encrypts && allowed.secret == Array("0123456789abcdef".utf8))

@@ -95,7 +95,8 @@ import Testing
     @Test("An unanswered dial is given up after five seconds")
     func unanswered() throws {
         let node = try PeerNode()
-        // A queue of one that is full: further connections are neither taken nor refused.
+        // The listener's queue holds one connection. Once it is full, further connections are neither accepted nor
+        // refused.
         let listener = try Socket.listen(address: "127.0.0.1", port: 0, backlog: 0)
         let port = Socket.localPort(listener.number)
         var queued: [TestPeer] = []

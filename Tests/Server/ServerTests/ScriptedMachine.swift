@@ -23,7 +23,7 @@ final class Script: Sendable {
         var delayMilliseconds = 0
         var pending: [Int: Int] = [:]
         var turns = 0
-        /// Wants its next turn at once.
+        /// Whether the machine asks for its next turn at once.
         var isEager = false
         /// The peers' acknowledgements, which the machine records at its next turn.
         var acknowledged: [(node: UInt8, position: UInt64)] = []
@@ -43,7 +43,7 @@ final class Script: Sendable {
         }
     }
 
-    /// Has the machine do something, at its next turn.
+    /// Queues an action for the machine's next turn, and wakes the peer thread.
     func want(_ action: PeerAction) {
         with { $0.actions.append(action) }
         post.wakeUp.signal()

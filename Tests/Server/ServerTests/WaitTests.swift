@@ -32,7 +32,7 @@ import Testing
         node.script.acknowledge(position, by: 2)
         node.script.acknowledge(position - 1, by: 3)
         #expect(poll(forSeconds: 40) { node.shared.node.cluster.acknowledgements.noteCount == 2 })
-        // Written meanwhile by another: not what this client waits for.
+        // Another client writes meanwhile. The waiting client must not wait for that write.
         #expect(try node.client().call("SET", "other", "v") == .ok)
         #expect(waiting(node, 1))
         node.script.acknowledge(position, by: 3)

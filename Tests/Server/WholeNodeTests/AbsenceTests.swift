@@ -61,7 +61,7 @@ import Testing
                 }
             }
             cluster.setLinks(of: 3, "UP")
-            // Node 3 has no tier.
+            // The comparison includes node 3, which has no tier.
             cluster.awaitEqualData()
             let reads = cluster.figure("a2_tier_reads", at: 1)
             cluster.pass(milliseconds: 5000)
@@ -127,7 +127,8 @@ import Testing
 
     // MARK: Sending only durable writes
 
-    /// Node 2 loses power, and writes again before node 1 can return an increment that only it may have.
+    /// Node 2 loses power, and restarts while both peers are down. It may have lost an increment that node 1 has
+    /// received, so it must either still have that increment or continue under another replica id.
     private func loseTail(_ cluster: SimulatedCluster) {
         cluster[2].process?.losePower()
         cluster[2].machine.stalledPath = nil

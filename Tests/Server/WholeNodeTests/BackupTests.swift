@@ -15,7 +15,7 @@ private let single = Layout(regions: [1], options: quick)
 private let three = Layout(options: quick)
 
 extension SimulatedCluster {
-    /// A time between the writes before the call and those after it.
+    /// Returns a Unix time in milliseconds between the writes before this call and those after it. Lets 200 ms pass.
     fileprivate func moment() -> Int64 {
         pass(milliseconds: 100)
         defer { pass(milliseconds: 100) }
@@ -431,7 +431,7 @@ extension SimulatedCluster {
             cluster.awaitReady([joiner])
             cluster.pass(milliseconds: 3000)
             let left = ["stock", "rate"].map { Int(cluster.ask(target, "QUOTAGET \($0)").leaves.last ?? "") ?? 0 }
-            // A node books a little of a rate ahead.
+            // A node persists a little of a rate's usage in advance, so the restored rate may have fewer tokens left.
             cluster.expect(left[0] == 600 && 570...600 ~= left[1], "the quotas have \(left)")
         }
     }

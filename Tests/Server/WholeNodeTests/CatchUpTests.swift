@@ -6,7 +6,7 @@ import A2TestSupport
 import Testing
 
 extension SimulatedCluster {
-    /// Several backlogs full of commands of several kinds.
+    /// Writes several times as much as the backlog holds at node `id`, with commands of several kinds.
     fileprivate func overrun(at id: Int, rounds: Int = 1000) {
         let value = String(repeating: "v", count: 3000)
         for first in stride(from: 0, to: rounds, by: 50) {
@@ -78,7 +78,8 @@ extension SimulatedCluster {
             for id in 1...3 { cluster.overrun(at: id, rounds: id == 3 ? 100 : 1000) }
             cluster.setLinks(of: 3, "UP")
             for id in [1, 2] { cluster.expectService(by: id) }
-            // Until both links are up, one peer is asked for the writes of the other.
+            // Some keys may come by state transfer: until both links are up, node 3 asks one peer for the writes of the
+            // other.
             cluster.expect(cluster.figure("a2_keys_repaired", at: 3) - repaired < 1000, "most keys came as states")
         }
     }

@@ -6,7 +6,7 @@ import A2TestSupport
 import Testing
 
 @Suite(.longRunning, .needsDebugBuild) struct ConflictTableTests {
-    /// Runs all rows side by side, each on keys of its own.
+    /// Runs all rows side by side in a cluster of `size` nodes, each row on keys of its own.
     private func run(_ rows: [Conflict], size: Int) {
         simulate(Layout(regions: [size], fsync: "everysec")) { cluster in
             let clients = (1...size).map(cluster.client)
@@ -19,7 +19,7 @@ import Testing
                 cluster.awaitEqualData(milliseconds: 20_000)
                 for id in 1..<size { cluster.setLinks(of: id, "BLOCK") }
                 while rest.contains(where: { Conflict.stepsAtOnce($0) > 0 }) {
-                    // Longer than the clocks are apart, so the order of the steps is that of their stamps.
+                    // The pause exceeds the difference between the clocks, so that later steps get later stamps.
                     cluster.pass(milliseconds: 10)
                     for (number, steps) in rest.enumerated() {
                         rest[number] = steps.dropFirst(Conflict.stepsAtOnce(steps))

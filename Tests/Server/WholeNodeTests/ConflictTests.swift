@@ -7,7 +7,7 @@ import A2TestSupport
 import Testing
 
 extension SimulatedCluster {
-    /// Sums all nodes' rows, as "prefix kind count".
+    /// Checks the rows of A2.CONFLICTS, summed over all nodes. Each element of `expected` is "prefix kind count".
     fileprivate func expectConflicts(_ expected: [String]) {
         // The data may agree before the frames have arrived.
         for node in nodes { ask(node, "WAIT \(nodes.count - 1) 0") }
@@ -48,7 +48,7 @@ private struct Recipe {
     let name: String
     let setup: String
     let commands: String
-    /// Nil if it must give no finding.
+    /// The kind of conflict that must be reported; nil if none may be.
     let kind: String?
 
     init(_ name: String, after setup: String = "PING", _ commands: String, is kind: String?) {
@@ -168,7 +168,7 @@ private struct Recipe {
                 client.call("SET limit:1 0 NX")
                 cluster.run("PING", at: 1)
             }
-            // The claim stays until every member has the write.
+            // Node 2 keeps its claim on the key until every member has its write, which this cut prevents.
             cluster.cutting([cluster.network.path(from: 2, to: 1)]) {
                 cluster.wait { cluster.cure() == nil ? "no conflict" : nil }
                 client.call("INCR limit:1")
@@ -189,7 +189,7 @@ private struct Recipe {
         simulate(Layout()) { cluster in
             cluster.ask(cluster[1], "A2.KEYSPACE CREATE mail PREFIX app:mail:")
             let locks = (1...2).map { "SET \(key.replacing("#", with: "\($0)")) 1 NX PX 3000" }.joined(separator: ";")
-            // Only a sample of the commands is examined.
+            // Repeats the transaction often, because the node examines only a sample of the commands.
             cluster.run(Array(repeating: "MULTI;\(other);EXEC", count: 300).joined(separator: ";"), at: 2)
             cluster.runApart(after: "SET app:mail:1 kept", locks, locks)
             cluster.wait { cluster.cure() == nil ? "no finding" : nil }

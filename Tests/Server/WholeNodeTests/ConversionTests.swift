@@ -32,7 +32,8 @@ extension SimulatedCluster {
         join()
     }
 
-    /// Starts an adoption, and returns once the node has frozen.
+    /// Starts an ADOPT at node 1, and returns once `node` has frozen the keys. The returned function waits for the
+    /// ADOPT, which must give `reply`.
     fileprivate func adoptUntilFrozen(at node: Int, giving reply: String) -> () -> Void {
         let join = concurrently { self.expect(adopt + " FORCE", at: 1, gives: reply) }
         let observer = client(node)
@@ -52,7 +53,8 @@ extension SimulatedCluster {
             let delay = exchange(&path.delayMicroseconds, with: 2_500_000)
             let joins = tags.map { tag in
                 cluster.concurrently {
-                    // The first command is admitted under the new map, which must not count for the transaction.
+                    // The home admits the RENAME under its new map of keyspaces. That admission must not count for the
+                    // transaction after it.
                     let lines = ["RENAME {\(tag)}a {\(tag)}b", "MULTI", "INCR v:{\(tag)}", "EXEC"]
                     let reply = cluster.client(3).run(lines.map(\.words))[3]
                     cluster.expect(reply.leaves == ["6"], "the increment of v:{\(tag)} gives \(reply.leaves)")
@@ -213,7 +215,8 @@ extension SimulatedCluster {
         }
     }
 
-    /// A link from the writer to the copier is slow, and neither is the owner, whose messages would take the same way.
+    /// The link from the writing node to the copying node is slow. Neither of them is the owner, because the owner's
+    /// messages would queue behind the writes on that link and hide the race.
     @Test("The last writes reach their destination before the conversion ends", arguments: [adopt, release])
     func barrier(line: String) {
         simulate(Layout(regions: [3, 1], copies: 1), mutation: StrongFaults.skipsBarrier, symptom: "lacks") { cluster in

@@ -5,12 +5,12 @@ import A2Simulator
 import A2TestSupport
 import Testing
 
-/// With ten keys, some of the damaged values have the larger fingerprint.
+/// There are ten keys, so that for some of them the damaged value has a larger fingerprint than the intact one.
 private let keys = (0..<10).map { "price:\($0)" }
 private let prices: [String?] = (0..<10).map { "19.9\($0)" }
 
 extension SimulatedCluster {
-    /// The node's own copies. Those of the keys that it does not hold are errors, and so nil.
+    /// The node's local value of each of `keys`; nil for a key that it lacks, or whose partition it does not hold.
     fileprivate func copies(at id: Int) -> [String?] {
         client(id).run([["READONLY"]] + keys.map { ["GET", $0] }).dropFirst().map { $0.isError ? nil : $0.text }
     }

@@ -1,4 +1,5 @@
-/// Tests the judge: each excuse is a sentence of a2-guarantees(7), and a fault just outside it fails a run.
+/// Tests `Guarantees`, which judges the runs. Each excuse is a sentence of a2-guarantees(7), and a case just outside it
+/// fails a run.
 import A2Base
 import A2TestSupport
 import Foundation
@@ -32,7 +33,7 @@ private struct Story {
         return story
     }
 
-    /// A call that ends this long after the start of the fault.
+    /// Returns a request that ends `milliseconds` after the start of the fault.
     static func call(_ services: Service..., at node: Int = 3, partition: Int = 0, after milliseconds: Int64) -> Request
     {
         let end = start + milliseconds

@@ -128,7 +128,7 @@ extension SimulatedCluster {
             cluster[3].process?.kill()
             cluster.pass(milliseconds: 50)
             counting(at: 1, cluster) {
-                // The node accepts writes once it has heard from both peers.
+                // The restarted node 3 accepts writes only once it has heard from both peers, which this cut delays.
                 cluster.cutting(cluster.paths(cluster[2], cluster[3])) {
                     cluster.start(cluster[3])
                     cluster.pass(milliseconds: 1000)

@@ -167,7 +167,8 @@ import Testing
             cluster.pass(milliseconds: 100)
             let replies = cluster.client(1).run(["A2.CONSISTENCY QUORUM".words, "SET k 2".words])
             cluster.expect(replies[1].errorText?.hasPrefix("NOQUORUM") == true, "SET gives \(replies[1].leaves)")
-            // Of two copies, either has every acknowledged write.
+            // A quorum read still succeeds: a quorum write needs both of two copies, so either one has every
+            // acknowledged write.
             let read = cluster.ask(cluster[1], ["A2.CONSISTENCY QUORUM".words, "GET k".words])[1]
             cluster.expect(read.text == "1", "GET gives \(read.leaves)")
             cluster.expect("SET k 2", at: 1, gives: "OK")

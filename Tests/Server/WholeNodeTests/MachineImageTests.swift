@@ -316,7 +316,8 @@ extension SimulatedCluster {
             cluster.ask(cluster[1], "SET s:k later")
             cluster.stop(cluster[3])
             cluster[3].machine.disk = snapshot
-            // The votes wait for half a second, and the writes for five.
+            // The cut outlasts the half second for which a restarted node's votes wait for its peers, but not the five
+            // seconds for which its writes do.
             cluster.cutting(cluster.paths(cluster[3])) {
                 cluster.start(cluster[3])
                 cluster.pass(milliseconds: 2000)

@@ -190,7 +190,8 @@ import Testing
             cluster.awaitEqualData(milliseconds: 60_000)
             cluster.setLinks(of: 1, "BLOCK")
             cluster.ask(cluster[1], "FLUSHALL")
-            // The log no longer has the deletions afterwards.
+            // These writes and snapshots push the FLUSHALL out of the log, so that the peers get its effect by state
+            // transfer.
             for _ in 0..<4 {
                 _ = cluster.ask(cluster[1], (0..<10).map { _ in ["SET", "k", String(repeating: "v", count: 100_000)] })
                 cluster.ask(cluster[1], "SAVE")

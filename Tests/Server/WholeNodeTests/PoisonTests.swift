@@ -9,7 +9,8 @@ import A2TestSupport
 import Testing
 
 extension SimulatedCluster {
-    /// A node that has not yet saved its position in a peer's stream gets a state after a crash, and not the frame.
+    /// Makes `text` the poison, after a pause in which the nodes save their positions in their peers' streams.
+    /// Otherwise a node would get a state after its crash, and not the poisoned frame.
     fileprivate func plant(_ text: String) {
         pass(milliseconds: 3000)
         poison = Poison(text)
@@ -20,7 +21,8 @@ extension SimulatedCluster {
         start(node)
     }
 
-    /// In a cluster of two, node 2 has just skipped a write that replaces the value old of the key k.
+    /// Node 1 runs `setup`, and then the poisoned `commands`. Node 2 crashes twice, and is restarted with the remedy.
+    /// Returns node 2 just after it has skipped the frame, and before it has repaired the keys.
     fileprivate func skipWriteWithoutRepair(
         setup: [String] = ["SET k old"], _ commands: [String] = ["SET k poison"]
     ) -> SimulatedNode {
@@ -35,7 +37,7 @@ extension SimulatedCluster {
             if !isLast { start(node) }
         }
         node.options = [remedy(of: node) ?? ""]
-        // The node's turn to repair has just ended.
+        // Waits until the node's time slot for repairs has just ended, so that no repair follows the skip at once.
         while unixMilliseconds % Int64(2000 * nodes.count) / 100 != 31 { pass(milliseconds: 10) }
         var hasSkipped = false
         onProbe = { _, name in hasSkipped = hasSkipped || name == "a frame is skipped" }
@@ -79,7 +81,7 @@ extension SimulatedCluster {
                 cluster.writePoison(at: cluster[1], write, restartsAuthor: restartsAuthor)
                 cluster.awaitEqualData()
                 cluster.finalChecks.removeLast()()
-                // The next poison takes the place of this one.
+                // Removes the option that skips this poison, because the next one replaces it.
                 cluster[1].options = []
             }
             cluster.expect(cluster.nodes.contains { $0.hasLogged("skipped the write") }, "no node has crashed")
@@ -114,7 +116,7 @@ extension SimulatedCluster {
             cluster.onProbe = { _, name in
                 hasWaited = hasWaited || name == "a move waits for the repair of a skipped write"
             }
-            // The repair has its turn by the clock, and may come before the move.
+            // Tries several times, because repairs run in time slots of the clock, and one may come before the move.
             for round in 0..<12 where !hasWaited {
                 cluster.awaitPlacement()
                 cluster.plant("poison-\(round)-")
@@ -264,7 +266,7 @@ extension SimulatedCluster {
             commands.add.words.map { $0 == "N" ? "\(amount)" : $0 }.joined(separator: " ")
         }
         simulate(Layout(regions: [isDuringRepair ? 3 : 2])) { cluster in
-            // A run of increments ends once all members have it.
+            // Node 3 is stopped to keep the run of increments open, because a run ends once all members have it.
             if isDuringRepair { cluster.stop(cluster[3]) }
             let later = isDuringRepair ? [] : [add(100)]
             _ = cluster.skipWriteWithoutRepair(
@@ -406,7 +408,7 @@ extension SimulatedCluster {
             }
             cluster.expect("INCR n", at: 2, gives: "1")
             cluster.expectFinding("keyspace-skipped", at: cluster[2])
-            // A release without the bug.
+            // Restarts all nodes without the poison, as after an upgrade to a release that fixes the bug.
             cluster.poison = nil
             for node in cluster.nodes { node.options = [] }
             cluster.crash(cluster.nodes, losesPower: false)

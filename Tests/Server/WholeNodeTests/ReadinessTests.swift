@@ -32,7 +32,7 @@ extension SimulatedCluster {
         wait { client(node.id).call(write).isError ? nil : "the disk does not fill" }
     }
 
-    /// Checks ten times a second.
+    /// Checks `condition` ten times a second for `milliseconds`, and fails the run with `text` if it is ever false.
     fileprivate func expect(forMilliseconds milliseconds: Int64, _ text: String, _ condition: () -> Bool) {
         let end = nowMilliseconds + milliseconds
         while nowMilliseconds < end {

@@ -17,7 +17,8 @@ extension SimulatedCluster {
         self[1].machine.stalledPath = nil
     }
 
-    /// Call when node 1 has just started, and reaches no peer.
+    /// Checks that node 1 accepts no write under its former replica id. Call it when node 1 has just started, and
+    /// reaches no peer.
     fileprivate func expectNoFork() {
         // Longer than a node waits for the answers of its peers.
         pass(milliseconds: 15_000)

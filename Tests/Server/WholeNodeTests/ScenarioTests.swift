@@ -89,7 +89,8 @@ import Testing
         "The scenario of A2_SEED is printed without the parts that its failure does not need",
         .enabled(if: Search.seed != nil))
     func shrink() {
-        /// Numbers and quoted commands differ from run to run.
+        /// Runs the scenario, and returns the first letters of its failure; nil if it passes. Numbers and quoted
+        /// commands are left out, because they differ from run to run.
         func symptom(_ scenario: Scenario, _ seed: UInt64) -> String? {
             scenario.run(seed: seed, mutations: Self.mutations).failure.map {
                 String($0.prefix { $0 != "[" }.filter(\.isLetter).prefix(40))

@@ -58,7 +58,8 @@ private final class MigrationStory {
         cluster.ask(cluster[1], isSwitched ? "A2.MIGRATION BACK \(redis.machine.host) 6379" : "A2.MIGRATION SWITCH")
     }
 
-    /// Also returns if the phase was too short to be seen.
+    /// Waits until the migration is in `phase`. Also returns once the switch has ended or been undone, because the
+    /// phase may be too short to be seen.
     func awaitPhase(_ phase: String) {
         while case let status = status, let current = status["phase"]?.text, current != phase,
             current != "forwarding" || status["busy"]?.integer == 1
@@ -82,7 +83,8 @@ private final class MigrationStory {
             redis.isClosed == isSwitched, "the source is \(redis.isClosed ? "closed" : "open") at \(status.leaves)")
     }
 
-    /// After a crash, a link or an adoption may need a moment before a switch can succeed.
+    /// Switches to a2, or back to Redis if `wanted` is false. With `allowsErrors` it retries for a minute, because
+    /// after a crash a link or an adoption may need a moment.
     func turn(toSwitched wanted: Bool) {
         cluster.wait(milliseconds: allowsErrors ? 60_000 : 0) {
             if isSwitched == wanted { return nil }

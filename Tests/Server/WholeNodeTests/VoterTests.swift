@@ -42,7 +42,8 @@ extension SimulatedCluster {
             cluster.pass(milliseconds: 100)
             let join = cluster.concurrently { cluster.expect("INCR s:count", at: 1, gives: "TRYAGAIN the connection") }
             cluster.pass(milliseconds: 1100)
-            // The owner gets the cancellation, and never the command.
+            // Node 1's links return only while it is stopping, so the owner gets the cancellation, and never the
+            // command.
             cluster.concurrently {
                 cluster.pass(milliseconds: 20)
                 for id in [2, 3] { cluster.ask(cluster[id], "A2.LINK 1 UP") }

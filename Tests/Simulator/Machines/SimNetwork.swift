@@ -9,11 +9,12 @@ public final class SimNetwork {
     /// One direction between two machines.
     public final class Path {
         public var delayMicroseconds = 100
-        /// For each connection. Nil means no limit.
+        /// The rate limit, which applies to each connection separately; nil means no limit.
         public var bytesPerMillisecond: Int?
         /// The number of faults that block the path.
         public var cuts = 0
-        /// A lost segment is sent again after a timeout, and holds up those behind it.
+        /// The percentage of segments that are lost. A lost segment is sent again after a timeout, and delays those
+        /// after it.
         public var lossPercent = 0
         /// The number of faults that drop new connections, as a firewall does. Open ones continue.
         public var dialBans = 0

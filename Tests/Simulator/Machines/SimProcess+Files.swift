@@ -11,7 +11,7 @@ extension SimProcess {
 
     private func disk(of descriptor: Int32) -> SimDisk { disk(of: files[descriptor]?.path ?? "") }
 
-    /// The disk, for a call that names a path.
+    /// Returns the disk that has `path`. If that is the backup store, its trouble may delay the call or make it fail.
     private func reach(_ path: String) throws -> SimDisk {
         guard let store = store(of: path) else { return machine.disk }
         if store.has(.slow, on: machine) { sleep(microseconds: 1000 * scheduler.random.below(400)) }

@@ -12,10 +12,11 @@ public final class SimMachine {
     /// Mounted at `SimStore.path`.
     public var store: SimStore?
     public var coreCount = 1
-    /// These three apply to the processes that start afterwards.
+    /// `environment`, `hasSmallLimits` and `countsMemory` apply only to processes that start after they are set.
     public var environment: [String: String] = [:]
     public var hasSmallLimits = false
-    /// See `SimProcess.residentBytes`. The sizes of malloc's blocks vary, so such a run may not replay exactly.
+    /// Whether processes count their allocations; see `SimProcess.residentBytes`. The sizes of malloc's blocks vary, so
+    /// such a run may not replay exactly.
     public var countsMemory = false
     public var syncMicroseconds = 500
     /// A sync of a path with this prefix takes that much longer.
@@ -62,7 +63,7 @@ public final class SimProcess: SystemCalls {
         get { hooks.poison }
         set { hooks.poison = newValue }
     }
-    /// A server replaces it with its handler.
+    /// Called when the process traps. A server installs its crash handler here.
     public var onTrap: () -> Void {
         get { hooks.onTrap }
         set { hooks.onTrap = newValue }
@@ -123,18 +124,19 @@ public final class SimProcess: SystemCalls {
         }
     }
 
-    /// The kernel closes the sockets, and keeps the unsynced writes.
+    /// Ends the process as SIGKILL does: its sockets are closed, and its unsynced writes stay in the machine's cache.
     public func kill() {
         guard state == .running else { return }
         state = .killed
         for thread in threads { thread.destroy() }
         for descriptor in pollables.keys.sorted() { _ = close(descriptor) }
         for (base, bytes) in mappedBytes { munmap(base, bytes) }
-        // Other processes may run on the machine.
+        // Closes only this process's files, because other processes may run on the machine.
         for (file, path) in exchange(&files, with: [:]).values { disk(of: path).close(file) }
     }
 
-    /// The machine falls silent until its next process starts.
+    /// Kills the process and crashes the disk. The machine sends nothing, not even a reset, until its next process
+    /// starts.
     public func losePower() {
         machine.network.machinesWithoutPower.insert(machine.number)
         kill()
@@ -202,7 +204,8 @@ public final class SimProcess: SystemCalls {
     /// The code, libraries and stacks of a real node.
     private static let programBytes = 35 << 20
 
-    /// A fault sets it, for memory that something other than the node's own allocations has taken.
+    /// A lower bound of `residentBytes`. A fault sets it to imitate memory that is not among the node's own
+    /// allocations.
     public var residentBytesMin = 0
 
     /// What the process has allocated, if its machine `countsMemory`.
@@ -213,7 +216,8 @@ public final class SimProcess: SystemCalls {
 
     public func noteAllocation(changeBytes: Int) { if let account { a2_account_add(account, changeBytes) } }
 
-    /// The contents of sockets and files are not the memory of the process.
+    /// Runs `body` without charging its allocations to the process, because the contents of sockets and files are the
+    /// kernel's memory.
     func inKernel<Result>(_ body: () -> Result) -> Result {
         let account = a2_account_exchange(nil)
         defer { a2_account_exchange(account) }

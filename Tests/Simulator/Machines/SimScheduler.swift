@@ -10,7 +10,8 @@ import Synchronization
 
 public final class SimScheduler {
     private enum Event {
-        /// Ignored if that wait has ended for another reason.
+        /// Resumes the thread from its wait with this number. It is ignored if that wait has already ended for another
+        /// reason.
         case resume(SimThread, wait: Int)
         case action(() -> Void)
     }
@@ -23,7 +24,8 @@ public final class SimScheduler {
     private var queue = EventQueue<Event>()
     private var running: SimThread?
     private var sliceEndNanoseconds: Int64 = 0
-    /// Above all real descriptors, so that a call that is not simulated, such as for a socket option, has no effect.
+    /// The last number that `nextNumber` has returned. The numbers are above all real descriptors, so that a call that
+    /// is not simulated, such as for a socket option, has no effect.
     private var lastNumber = 1 << 30
 
     /// The number of thread switches in all simulations of this process. It stops rising if a thread spins without a
@@ -48,13 +50,13 @@ public final class SimScheduler {
         if !isStopped { queue.insert(.action(action), at: nowNanoseconds + nanoseconds) }
     }
 
-    /// For threads and descriptors.
+    /// Returns a new number for a thread or a descriptor.
     func nextNumber() -> Int {
         lastNumber += 1
         return lastNumber
     }
 
-    /// Usually near the typical time, and now and then several times as long.
+    /// Returns a random duration in nanoseconds: usually near `typical`, and one time in fifty up to ten times as long.
     func duration(typicalMicroseconds typical: Int) -> Int64 {
         let spread = random.below(50) == 0 ? 10 * typical : typical
         return Int64(typical / 2 + random.below(spread + 1)) * 1000
@@ -115,7 +117,7 @@ public final class SimScheduler {
         if let fiber = thread.fiber { a2_fiber_suspend(fiber) }
     }
 
-    /// Call where another thread can see what this one has just done.
+    /// Yields to other threads one time in 16. Call it where another thread can see what this one has just done.
     func preemptSometimes() { if random.below(16) == 0 { wait(nanoseconds: 0) } }
 
     /// Reading a clock takes time, so a thread that spins on it neither hangs nor starves the others.
@@ -141,7 +143,8 @@ final class SimThread {
     private(set) var hasReturned = false
     fileprivate(set) var waitCount = 0
     fileprivate let hooks: SystemHooks
-    /// All simulated threads share the variables of one real thread.
+    /// This thread's activity record. It is kept here because all simulated threads share the thread-local variables of
+    /// one real thread.
     fileprivate var activity = a2_activity()
     fileprivate var fiber: OpaquePointer?
     private var body: (() -> Void)?
@@ -163,6 +166,7 @@ final class SimThread {
 
     func destroy() { if let fiber = fiber.take() { a2_fiber_destroy(fiber) } }
 
-    /// Work in proportion to the input is bounded, because a thread reads only so much in one turn.
+    /// Deducts half a visit for each byte of input from this turn's work. Such work is bounded, because a thread reads
+    /// only a limited amount in one turn.
     func excuse(inputBytes: Int) { visitsInTurn -= inputBytes / 2 }
 }

@@ -13,7 +13,7 @@ public final class SimStore {
     public static let path = "/store"
 
     public let disk = SimDisk(seed: 0)
-    /// Without a machine, the trouble is that of all.
+    /// The store's current fault; nil if it works. It affects only `machine`, or all machines if that is nil.
     public var trouble: (kind: Trouble, machine: Int?)? {
         didSet { disk.capacityBytes = trouble?.kind == .full ? disk.usedBytes : .max }
     }
@@ -23,7 +23,7 @@ public final class SimStore {
 
     public init() { try? disk.makeDirectory(Self.path, permissions: 0) }
 
-    /// The objects that are complete now.
+    /// Returns a new store with a copy of each complete object, without the unfinished uploads.
     public func copy() -> SimStore {
         let copy = SimStore()
         for path in disk.paths where !path.hasSuffix(".tmp") { copy.put(disk.bytes(of: path), at: path) }

@@ -143,7 +143,8 @@ public final class ToyApplication: VotingApplication {
             let number = call(kind, keyspace, at: machine) { [unowned self] in
                 if isLast { finished.insert(machine.node) } else { think(machine) }
             }
-            // A local read may meet a runner that is loading. Giving up on others keeps a deposed owner busy.
+            // The client gives up on a call after 100 ms. A local read may have met a runner that is loading, and
+            // giving up on other calls keeps new requests coming to a deposed owner.
             machine.after(100_000) { [unowned self] in
                 guard !isLast,
                     let index = processes[machine.node]?.calls.firstIndex(where: { $0.request.number == number })

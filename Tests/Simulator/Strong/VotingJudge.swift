@@ -6,7 +6,7 @@ public final class VotingJudge {
     private final class History {
         /// Every entry that any node has written, by index.
         var written: [Int: [LogItem]] = [:]
-        /// From index 1 on, with the ballot under which each was first seen committed.
+        /// The committed entries from index 1 on, each with the ballot under which it was first seen committed.
         var chosen: [(item: LogItem, by: Ballot)] = []
         /// For each takeover, the owner's ballot, and the ballots of the entries in its log from index `first` on.
         var takeovers: [(ballot: Ballot, first: Int, ballots: [Ballot?])] = []

@@ -124,7 +124,7 @@ public final class VotingMachine {
 
     public func hangDisk(microseconds: Int64) { hungUntilMicroseconds = world.now + microseconds }
 
-    /// This also syncs the marks of the logs.
+    /// Starts a scrub of the node's files, which also syncs the marks of its logs.
     public func scrub() {
         store?.beginScrub()
         try? store?.maintain(nil)

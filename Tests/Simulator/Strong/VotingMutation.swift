@@ -8,7 +8,7 @@ public enum VotingMutation: String, CaseIterable, Sendable {
     case quorumsFromHealth, noticeBeforeCommit, logCutAtDamage, snapshotServedEarly
     case voteWithLostEntries, distantSuccessor, ballotKeptAfterHandOver
 
-    /// The run has all rules; `leaveOut` removes this one.
+    /// Returns the plan that best exposes this mutation. The plan still has all rules; `leaveOut` removes this one.
     public func plan(seed: UInt64) -> VotingPlan {
         var plan = VotingPlan(self == .q1 ? .unequalRegions : .threeRegions, seed: seed)
         plan.regions = self == .q1 ? [0, 0, 0, 1, 2] : [0, 1, 2]

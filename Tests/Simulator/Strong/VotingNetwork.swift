@@ -1,7 +1,7 @@
 /// The direct links of simulated nodes. Every message passes through the real codec.
 ///
-/// A link is FIFO, as TCP is. The protocol's own messages may also vanish from it, which is harsher than TCP. A lost
-/// addressed message ends the connection, because the origins rely on hearing of that.
+/// A link is FIFO, as TCP is. Unlike TCP, it may silently drop messages of the consensus protocol. Dropping a forwarded
+/// request or its reply ends the connection, because the requesting node relies on that to notice the loss.
 import A2Base
 import A2Consensus
 import A2Replication
@@ -9,7 +9,8 @@ import A2Replication
 final class VotingNetwork {
     private final class Connection {
         let number: Int
-        /// By direction: from the lower node, and from the higher.
+        /// When the last message sent so far arrives: index 0 for those from the lower node id, and 1 for those from
+        /// the higher.
         var arrivals: [Int64] = [0, 0]
         var hasLostMessage = false
         var isOpen = true
@@ -20,7 +21,7 @@ final class VotingNetwork {
     private unowned let world: VotingWorld
     private var connections: [Int: Connection] = [:]
     private var connectionCount = 0
-    /// By `key(from, to)`.
+    /// The directions in which all messages are lost, each as `key(from, to)`.
     var blocked: Set<Int> = []
     private var buffer = ByteBuffer()
     private var receiver = MessageReceiver()
@@ -72,8 +73,8 @@ final class VotingNetwork {
         }
     }
 
-    /// Each end hears of it by itself. Messages on their way arrive up to a random point. The next connection
-    /// opens even where messages are lost, unless it `needsHandshake`.
+    /// Breaks the connection between two nodes. Each end learns of that separately, and messages in transit arrive up
+    /// to a random point. The next connection opens even while messages are lost, unless `needsHandshake` is set.
     func reset(_ one: VotingMachine, _ other: VotingMachine, needsHandshake: Bool = false) {
         guard let connection = connections.removeValue(forKey: pair(one.node, other.node)) else { return }
         connection.isOpen = false

@@ -37,15 +37,15 @@ public struct VotingPlan: Sendable {
         case promised, acknowledged, tookOver, committed, changedVoters, handedOver
     }
 
-    /// By node, from node 1 on.
+    /// The region of each node, indexed by node id minus one.
     public var regions: [Int]
     public var scope = CommitScope.automatic
-    /// Nil for AUTO.
+    /// The nodes that are named as voters; nil for VOTERS AUTO.
     public var namedNodes: [UInt8]?
     public var settings = ConsensusSettings()
     public var segmentBytes = 4096
     public var faults: [Fault] = []
-    /// The mean time between faults, and their end.
+    /// The mean time between two faults. No fault begins after `faultsEndMilliseconds`.
     public var faultMilliseconds = 100
     public var faultsEndMilliseconds = 0
     public var partitionMilliseconds = 80
@@ -67,7 +67,7 @@ public struct VotingPlan: Sendable {
 
     public var consensusFaults: ConsensusFaults = []
     public var storageFaults: StorageFaults = []
-    /// A fault of its own: a new folder takes the voter id of the lost one.
+    /// A mutation of the simulator itself: a new folder takes the voter id of the lost one.
     public var reusesVoterIDs = false
 
     /// No faults, and the timing of a real node.

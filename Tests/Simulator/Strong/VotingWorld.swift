@@ -4,15 +4,16 @@ import A2Consensus
 
 /// The runners, origins and clients of all nodes.
 public protocol VotingApplication: AnyObject {
-    /// A process has started or stopped.
+    /// Called when a machine's process has started. `stop` is called when it has stopped.
     func start(_ machine: VotingMachine)
     func stop(_ machine: VotingMachine)
     func take(_ event: ConsensusEvent, at machine: VotingMachine)
-    /// The next entry of the one true log.
+    /// Called with the payload of the next committed entry of `keyspace`, in the order of the log on which all voters
+    /// must agree.
     func noteCommitted(_ payload: [UInt8], ballot: Ballot, in keyspace: KeyspaceID)
     /// Faults begin once this is true.
     var isReady: Bool { get }
-    /// After the faults: what has yet to finish. Nil when the run is over.
+    /// Describes the work that has yet to finish after the faults; nil when the run is over.
     var unfinished: String? { get }
 }
 
@@ -27,12 +28,12 @@ public final class VotingWorld {
 
     public let plan: VotingPlan
     public var random: SeededRandom
-    /// Microseconds.
+    /// The simulated time in microseconds.
     public private(set) var now: Int64 = 0
     public private(set) var machines: [VotingMachine] = []
     public private(set) var members: [ClusterMember] = []
     public private(set) var failures: [String] = []
-    /// The requests did not finish after the faults. It is not a failure of safety.
+    /// Describes the work that did not finish after the faults; nil if all did. A stall is not a failure of safety.
     public private(set) var stall: String?
     public private(set) var hasFaults = false
     public private(set) var hasHadFaults = false
@@ -53,7 +54,7 @@ public final class VotingWorld {
 
     public func machine(_ node: UInt8) -> VotingMachine { machines[Int(node) - 1] }
 
-    /// The new member is not started.
+    /// Adds a machine in `region` and makes it a member, but does not start it.
     public func addMachine(region: Int) -> VotingMachine {
         let machine = VotingMachine(node: UInt8(machines.count + 1), region: region, self)
         machines.append(machine)

@@ -136,12 +136,13 @@ import Testing
         }
         #expect(behind.count == 2, "behind after \(behind.count) of 1024 pages")
         #expect(first.load(fromByteOffset: 4095, as: UInt8.self) == 7)
-        // Kernels before 5.14 cannot do it, and then nothing happens.
+        // Populating needs MADV_POPULATE_WRITE (23), which kernels before 5.14 lack, so the check is skipped there.
         if madvise(first, 4096, 23) == 0 { #expect(residentBytes(at: last, 16 << 20) > 4 << 20) }
     }
 }
 
-/// Measures these bytes alone: what else the process has comes and goes with the tests beside this one.
+/// The resident bytes in this range, or -1 on an error. The resident size of the whole process would vary with the
+/// tests that run beside this one.
 private func residentBytes(at start: UnsafeMutableRawPointer, _ count: Int) -> Int {
     var pages = [UInt8](repeating: 0, count: count / 4096)
     guard mincore(start, count, &pages) == 0 else { return -1 }

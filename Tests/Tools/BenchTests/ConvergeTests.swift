@@ -34,7 +34,7 @@ import Testing
         let pairs = try #require(run.report["visibility"] as? [[String: Any]])
         #expect(pairs.count == 2)
         for pair in pairs {
-            // A probe waits for the one before, so their number depends on the machine's load.
+            // Each probe waits for the previous one, so the number of samples depends on the machine's load.
             #expect(isTimely((pair["samples"] as? Int ?? 0) > 10), "\(run.output)")
             #expect((pair["samples"] as? Int ?? 0) > 0 && (pair["p99_us"] as? Int ?? 0) > 0, "\(run.output)")
         }

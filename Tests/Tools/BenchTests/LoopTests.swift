@@ -150,7 +150,7 @@ import Testing
                 $0.intervalSeconds = 0.1
                 $0.mode = .open(RatePlan(perSecond: 500), .fixed)
             }, interruption: nil)
-        // Never shorter than asked for; how much longer is a matter of who else wants the machine.
+        // The run is never shorter than requested. It has no upper bound, because a busy machine makes it longer.
         #expect(result.replies == 250 && result.seconds > 0.49)
         #expect(result.intervals.reduce(0) { $0 + $1.replies } == 250 && result.intervals.count >= 5)
     }

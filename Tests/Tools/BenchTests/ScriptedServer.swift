@@ -88,7 +88,7 @@ final class ScriptedServer: Sendable {
 final class ScriptedStore: Sendable {
     private let values = Mutex<[String: Int]>([:])
     private let increments = Atomic<Int>(0)
-    /// Every nth increment is acknowledged but not applied; 0 loses none.
+    /// Every `dropsEvery`-th increment is acknowledged but not applied; 0 loses none.
     private let dropsEvery: Int
 
     init(dropsEvery: Int = 0) { self.dropsEvery = dropsEvery }

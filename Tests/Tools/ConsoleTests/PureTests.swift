@@ -100,7 +100,7 @@ import Testing
             "MONITOR",
             "COMMAND", "CLUSTER NODES", "SELECT 1",
         ] { #expect(impact(line).onlyReads, "\(line)") }
-        // These commands change something, and are as easily changed back.
+        // These commands change something, but are easy to reverse.
         for line in [
             "CONFIG SET a b", "config rewrite", "A2.LINK 1 UP", "ACL SETUSER u off", "CLIENT KILL ID 1", "PUBLISH c m",
             "A2.KEYSPACE CREATE k PREFIX k:", "A2.MIGRATION CANCEL", "A2.RECORDS SET a b", "A2.RETIRE 2",
@@ -272,7 +272,8 @@ import Testing
                     }
                 }
             }
-            // The escape at the end may be the beginning of a mark.
+            // The final escape byte may begin a marker of a bracketed paste, so the scanner holds it until the next
+            // byte.
             for piece in scanner.take([UInt8(ascii: "b")]) { if case .typed(let keys) = piece { typed += keys } }
             #expect(typed == Array("ab\u{1B}[Ac\u{1B}b".utf8), "\(size)")
             #expect(pastes == [Array("x\ry\u{1B}[20".utf8), []], "\(size)")

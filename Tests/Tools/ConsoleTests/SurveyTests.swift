@@ -11,7 +11,8 @@ import Testing
         ).output
     }
 
-    /// Some members of each row.
+    /// Runs the view as JSON, and returns one line for each row: the values of the members `names`, or "-" for a
+    /// missing one.
     private func rows(_ server: ServerProcess, _ view: String, _ names: String...) throws -> [String] {
         let text = try console(server, view + " --json --timeout 60s")
         let document = try? JSONSerialization.jsonObject(with: Data(text.utf8)) as? [String: Any]
@@ -72,7 +73,7 @@ import Testing
         _ = try console(
             server, ":past", ":hot", ":top", ":show --nodes s", ":show --meta s",
             ":show user:1:name > \(directory.file("k.json"))")
-        // One Redis has no digest, so there is no answer.
+        // A single Redis server has no digest, so the view exits with 1 there.
         let digest = try ChildProcess.run(
             try TestEnvironment.a2Binary(), ["console", "-p", "\(server.port)", "-c", ":digest"])
         #expect(digest.exit == .exited(kind == .a2 ? 0 : 1), "\(digest)")

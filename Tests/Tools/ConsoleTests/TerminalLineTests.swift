@@ -4,7 +4,8 @@ import Foundation
 import Testing
 
 @Suite(.blocking) struct TerminalLineTests {
-    /// With the red prompt "prod> ", which the node has by its name.
+    /// Starts a console on a Redis server that the configuration names "prod" and colours red, so the prompt is "prod>
+    /// ".
     private func stage(columns: Int = 80, editor: String = "false") throws -> TerminalStage {
         let server = try ServerProcess.start(.redis)
         let directory = try TemporaryDirectory()

@@ -29,7 +29,8 @@ struct TerminalScreen {
         String(String.UnicodeScalarView(cells.joined().filter { $0.style == style }.map(\.letter)))
     }
 
-    /// `output` is all that was written so far; its last letter may have come in part.
+    /// Applies the part of `output` that is new since the last call. `output` is all that the program has written, and
+    /// its last character may be incomplete.
     mutating func follow(_ output: String) {
         for letter in String(decoding: output.utf8.dropFirst(followedBytes), as: UTF8.self).unicodeScalars {
             if letter == "\u{FFFD}" { return }

@@ -39,10 +39,10 @@ import Testing
         try stage.terminal.wait(for: "LOAT")
         try stage.terminal.type("\u{3}")
         try stage.terminal.wait(for: "^C")
-        // Keys are asked for within 50 ms, which a busy server does not always keep: then Tab does nothing, and is
-        // pressed again.
+        // The console waits only 50 ms for the keys to complete. On a busy server Tab then does nothing, so the test
+        // presses it again.
         try stage.terminal.type("get user:2")
-        // With the blank after it: the prompt's port may have a 3 as well.
+        // The expected text includes the blank, because the port in the prompt may contain a 3 too.
         try stage.terminal.press("\t", until: "3 ")
         try stage.terminal.type("\r")
         try stage.terminal.wait(for: "\"b\"\r\n")

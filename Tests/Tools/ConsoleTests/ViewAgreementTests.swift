@@ -28,7 +28,7 @@ import Testing
     func diverged() {
         let first = look(["a", "b"], [[early], [early]])
         #expect(first.agreement(after: first) == .diverged)
-        // Other keys of the partition are still written: that does not excuse this one.
+        // Writes in flight to other keys of the partition do not excuse the difference in this key.
         #expect(look(["a", "b"], [[late], [early]]).agreement(after: first) == .diverged)
     }
 

@@ -25,7 +25,7 @@ private func list(_ value: Any?) -> [[String: Any]] { value as? [[String: Any]] 
             #expect(members["schema_version"] as? Int == 1 && list(members["nodes"]).count == 3, "\(line): \(members)")
         }
 
-        // Node 3 is cut off, while node 1 writes: one link alone would not do, node 2 would fill the gap.
+        // Node 3 is cut off from both peers while node 1 writes. With one link left, node 2 would fill the gap.
         for other in ["1", "2"] { #expect(try trio.call(2, "A2.LINK", other, "BLOCK") == .ok) }
         for index in 0..<40 { _ = try trio.call(0, "SET", "late:\(index)", "x") }
         var status = Int32(0)

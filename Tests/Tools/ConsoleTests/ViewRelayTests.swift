@@ -15,7 +15,7 @@ import Testing
     func throughOneNode() throws {
         let trio = try Mesh.trio()
         try trio.addSampleKeys()
-        // These connections take the only place of their nodes.
+        // With maxclients 1, these connections keep the console from connecting to nodes 2 and 3.
         let holders = try trio.nodes[1...].map { try $0.connect() }
         for holder in holders { #expect(try holder.call("CONFIG", "SET", "maxclients", "1") == .ok) }
         #expect(

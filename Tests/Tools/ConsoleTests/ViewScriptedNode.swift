@@ -102,7 +102,8 @@ extension ViewScriptedNode {
 
     static var healthy: Answer { .bytes("%1\r\n+nodes\r\n*1\r\n%1\r\n+name\r\n+node\r\n") }
 
-    /// A node of a2 that lists others as (id, client address).
+    /// A scripted a2 node with this id, which lists `peers` with their client addresses. `more` answers the commands
+    /// that the script does not know.
     static func node(
         _ id: Int, peers: [(id: Int, address: String)] = [],
         more: @escaping @Sendable (String) -> Answer = { _ in .silence }

@@ -192,7 +192,7 @@ private struct LogFixture {
         let meta = try run("key", "k:7", "--node", one, "--json")
         #expect(meta.status == 0 && meta.output.contains(#""type":"string""#), "\(meta.output)")
         #expect(try run("key", "none", "--node", one).status == 1)
-        // Both say that they are node 1, and neither knows the other.
+        // Both nodes have the id 1, and neither knows the other.
         let doctor = try run("doctor", "--node", one, "--node", two)
         #expect(doctor.status == 1 && doctor.output.contains("not members of the same cluster"), "\(doctor.output)")
         let log = try LogFixture(frames: 1)

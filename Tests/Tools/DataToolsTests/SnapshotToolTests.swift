@@ -94,7 +94,7 @@ private func fill(_ client: RESPClient, others: Bool) throws {
                 "export-rdb", tool.file("live.a2s"), "-o", tool.file("dump.rdb"), "--rdb-version", version)
             #expect(exported.status == 0, "\(exported.output)")
             let checker = try ChildProcess.run(try TestEnvironment.program("redis-check-rdb"), [tool.file("dump.rdb")])
-            // Debian's 7.0 reads up to 10.
+            // Debian's Redis 7.0 reads RDB versions only up to 10.
             guard version != "11" else { continue }
             #expect(checker.exit == .exited(0), "\(checker.output)")
             let other = try ServerProcess.start(
@@ -107,7 +107,8 @@ private func fill(_ client: RESPClient, others: Bool) throws {
                 _ = try copy.call("SELECT", database)
                 for key in try copy.call("KEYS", "*").children {
                     guard case .bulk(let name) = key else { continue }
-                    // Of a collection the order is free, and so are the bytes of its DUMP.
+                    // The order of a collection's elements is unspecified, and so are the bytes of its DUMP, so
+                    // collections are compared by reading them.
                     let type = try copy.call(bytes: [Array("TYPE".utf8), name]).string
                     let readings = [
                         "set": "SMEMBERS", "hash": "HGETALL", "list": "LRANGE 0 -1", "zset": "ZRANGE 0 -1 WITHSCORES",

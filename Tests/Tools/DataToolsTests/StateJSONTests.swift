@@ -114,7 +114,7 @@ struct RandomStates {
         return out.array
     }
 
-    /// A name that has its place in partition 7.
+    /// Returns a random key name that hashes to partition 7.
     private mutating func name() -> [UInt8] {
         while true {
             let base = bytes()

@@ -11,7 +11,7 @@ import Testing
     private static let root = TestEnvironment.packageRoot
     private static let all = Subcommand.all.map(CompletedCommand.init)
 
-    /// The output of a command, nil when it is not on this machine.
+    /// Runs `script` in the shell `tool`, and returns its output; nil if that shell is not installed.
     private func output(_ tool: String, _ script: String) throws -> String? {
         if system("command -v \(tool) >/dev/null") != 0 { return nil }
         let path = "/tmp/a2-completion-\(getpid())-\(UInt64.random(in: 0...UInt64.max)).\(tool)"

@@ -31,7 +31,7 @@ import Testing
         }
     }
 
-    /// Emphasis, HTML, escapes, tables and deeper headings.
+    /// Whether `text` has markup that the guides do not support: emphasis, HTML, escapes, tables or deeper headings.
     private static func hasOtherMarkup(_ text: String) -> Bool {
         let parts = text.split(separator: "`", omittingEmptySubsequences: false)
         let prose = stride(from: 0, to: parts.count, by: 2).map { parts[$0] }.joined(separator: "code")

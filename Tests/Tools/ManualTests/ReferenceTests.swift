@@ -28,7 +28,7 @@ import Testing
         let known = Set(ManualPages.generated)
         var count = 0
         for path in paths {
-            // A folder has no text.
+            // Skips folders, which cannot be read as text.
             guard let file = try? String(contentsOfFile: "\(root)/\(path)", encoding: .utf8) else { continue }
             guard file.contains("a2") else { continue }
             let text = file.replacingOccurrences(of: "\\-", with: "-")

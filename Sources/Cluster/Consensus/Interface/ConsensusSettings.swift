@@ -3,8 +3,8 @@ import A2Base
 
 public struct ConsensusSettings: Sendable {
     public var heartbeatMilliseconds: Int64 = 100
-    /// The minimum time without word from an owner before a voter starts an election. The actual timeout is at least
-    /// three round trips, plus a random part of up to half.
+    /// The minimum time without a message from the owner before a voter starts an election. The actual timeout is the
+    /// larger of this and three round trips, plus a random part of up to half of that.
     public var electionMilliseconds: Int64 = 1000
     /// An owner steps down after this long without a commit quorum.
     public var quorumLossMilliseconds: Int64 = 5000
@@ -22,7 +22,8 @@ public struct ConsensusSettings: Sendable {
     public var uncommittedBytes = 64 << 20
     /// The maximum size of the committed entries that stay in memory.
     public var cacheBytes = workLimit(4 << 20, small: 4 << 10)
-    /// A snapshot is taken when the log has grown by this much, and by the size of the last snapshot.
+    /// A snapshot is taken when the log has grown by this much since the last snapshot, or by that snapshot's size if
+    /// it is larger.
     public var snapshotAfterBytes = workLimit(64 << 20, small: 32 << 10)
 
     public init() {}
@@ -41,7 +42,7 @@ public struct ConsensusFaults: OptionSet, Sendable {
     public static let promiseBeforeSync = ConsensusFaults(rawValue: 1 << 1)
     /// A follower acknowledges, and the owner counts itself, before the sync.
     public static let acknowledgementBeforeSync = ConsensusFaults(rawValue: 1 << 2)
-    /// An owner continues in its ballot after a restart.
+    /// After a restart, a former owner resumes its old ballot instead of starting an election.
     public static let resumesBallot = ConsensusFaults(rawValue: 1 << 3)
     public static let keepsOwnLog = ConsensusFaults(rawValue: 1 << 4)
     public static let takesLongestLog = ConsensusFaults(rawValue: 1 << 5)
@@ -69,9 +70,9 @@ public struct ConsensusFaults: OptionSet, Sendable {
     public static let countsEarlierRound = ConsensusFaults(rawValue: 1 << 14)
     /// A deposed owner keeps a state that is ahead of the commit.
     public static let skipsReload = ConsensusFaults(rawValue: 1 << 15)
-    /// A batch of a lost ballot enters the log.
+    /// A batch that the runner proposed under a ballot that this node no longer owns is still appended to the log.
     public static let appendsLateBatch = ConsensusFaults(rawValue: 1 << 16)
-    /// A snapshot counts before all changes in it are committed.
+    /// A snapshot is adopted before all changes in it are committed.
     public static let adoptsUncommittedSnapshot = ConsensusFaults(rawValue: 1 << 17)
     /// A loaded snapshot serves reads before the replay has reached its last index.
     public static let readsBeforeSnapshotEnd = ConsensusFaults(rawValue: 1 << 18)

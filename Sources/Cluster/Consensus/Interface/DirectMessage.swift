@@ -17,12 +17,14 @@ public enum VotingMessage: Equatable, Sendable {
     case probeReply(VoterID, promised: Ballot)
     case prepare(Ballot)
     case promise(Ballot, LogPromise)
-    /// Asks for the entries after `previous`, or after `commit` if the logs differ there.
+    /// A candidate asks a voter for the entries after `previous`. If the voter's log lacks that position, it sends
+    /// those after `commit`, the candidate's commit index.
     case fetch(Ballot, previous: LogPosition, commit: Int)
     case entries(Ballot, previous: LogPosition, [LogItem])
-    /// The receiver's ballot is below the sender's promise.
+    /// Rejects a message because its ballot was below `promised`, the ballot that the rejecting node has promised.
     case refuse(promised: Ballot)
-    /// The owner has given up the ballot of its last entry, which is committed, and `successor` holds the next one.
+    /// The owner has given up its ballot. `last` is its last entry, which is committed, and `successor` may take the
+    /// next ballot without an election.
     case handOver(last: LogPosition, successor: VoterID)
 
     // Repairing a log while there is no owner.
@@ -46,7 +48,7 @@ public enum VotingMessage: Equatable, Sendable {
 
     // Between the owner and every node.
     indirect case owner(OwnerReport)
-    /// The answer to a report.
+    /// A node's answer to an `owner` report: its offer to vote, and whether it has a copy or is leaving.
     case application(Application)
     /// Asks the owner to change the configuration. The change applies only to the configuration at
     /// `configurationIndex`, so that a repeated request cannot undo a later one.
@@ -68,7 +70,7 @@ public struct LogPromise: Equatable, Sendable {
 
 /// The owner's phase 2 message, which sends log entries to a follower. Without entries it is a heartbeat.
 public struct Accept: Equatable, Sendable {
-    /// The round of an Accept that only announces the commit.
+    /// The round number of an Accept that only announces the commit index. The follower need not answer it.
     static let unansweredRound = 0
 
     public var ballot: Ballot
@@ -81,7 +83,8 @@ public struct Accept: Equatable, Sendable {
 public struct Accepted: Equatable, Sendable {
     public var ballot: Ballot
     public var voter: VoterID
-    /// If true, the follower has synced the owner's log up to `end`. If false, the owner shall continue after `end`.
+    /// If true, the follower has synced the owner's log up to index `end`. If false, the Accept did not fit the
+    /// follower's log, and the owner must send again from the entry after `end`.
     public var fits: Bool
     public var end: Int
     public var round: Int

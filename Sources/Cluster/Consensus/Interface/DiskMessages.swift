@@ -5,7 +5,8 @@ public enum LogChange: Equatable, Sendable {
     /// An entry at a used index replaces all entries from there on.
     case entry(LogItem, index: Int)
     case commit(Int)
-    /// The snapshot draft becomes the snapshot. The entries after its first index are kept or dropped.
+    /// The snapshot draft becomes the snapshot. The log entries after the mark's `first` are kept if `keepsLog` is
+    /// true, and dropped otherwise.
     case snapshot(SnapshotMark, keepsLog: Bool)
     /// Records that the entries which were lost to damage have been restored.
     case repaired
@@ -30,7 +31,8 @@ public enum DiskOperation: Sendable {
     case copy(to: KeyspaceID, newVoter: VoterID, changes: [LogChange])
     case write([LogChange])
     case readEntries(ClosedRange<Int>, bytesMax: Int, DiskReader)
-    /// `offset` is 0, or the `nextOffset` of the previous piece.
+    /// Reads one piece of the snapshot. `offset` is 0 for the first piece, and otherwise the `nextOffset` of the
+    /// previous one.
     case readSnapshot(offset: Int, bytesMax: Int, DiskReader)
     /// Appends to the snapshot draft. A new `draft` number starts a new file.
     case writeDraft(draft: Int, chunks: [[UInt8]])
@@ -55,7 +57,8 @@ public struct StoredVoter: Sendable {
     public var outline: LogOutline
     /// The size of a state from a backup. It belongs to no position in the log, so only a recovery can use it.
     public var restoredBytes: Int?
-    /// After damage: the position that the log had, and the readable entries beyond the first unreadable one.
+    /// After damage: `lostEnd` is the last known end of the log before it was truncated, or nil if no entry was lost.
+    /// `salvaged` has the readable entries after the first unreadable one.
     public var lostEnd: LogPosition?
     public var salvaged: [LogFragment] = []
 
@@ -68,7 +71,7 @@ public struct StoredVoter: Sendable {
 }
 
 public struct SnapshotPiece: Equatable, Sendable {
-    /// The first index of the snapshot, which identifies it among those of one node.
+    /// The index of the snapshot's `SnapshotMark.first`, which identifies the snapshot among those of one node.
     public var snapshotIndex: Int
     public var offset: Int
     public var chunks: [[UInt8]]
@@ -92,11 +95,11 @@ public enum DiskOutcome: Sendable {
     case full(reason: String)
     case entries([LogItem], first: Int, DiskReader)
     case snapshot(SnapshotPiece, DiskReader)
-    /// Another node has asked for an offset of the snapshot that no piece has named.
+    /// `node` has asked for a snapshot offset at which no chunk begins.
     case noChunk(offset: Int, node: UInt8)
     /// The snapshot or an entry cannot be read. The reader is nil if the background scrubber found the damage.
     case damaged(reason: String, DiskReader?)
-    /// After a failure the draft is gone.
+    /// Answers `writeDraft`. `failure` is nil on success; otherwise it is the reason, and the draft has been discarded.
     case draftWritten(draft: Int, failure: String?)
     case warning(String)
 }

@@ -1,4 +1,5 @@
-/// The messages between the protocol and the rest of a node: the catalog, the origins and the operator's commands.
+/// The messages between the protocol and the rest of a node: the catalog, the *origins* (which send clients' requests
+/// to a keyspace's owner) and the operator's commands.
 
 /// A member of the cluster, as the choice of voters sees it.
 public struct ClusterMember: Equatable, Sendable {
@@ -8,7 +9,8 @@ public struct ClusterMember: Equatable, Sendable {
     public var isLeaving: Bool
     /// The member has been dead or stalled for `replace-after`, while most of its region was running.
     public var isOverdue: Bool
-    /// Known only of this node: its links lose so many packets that it should own no keyspace.
+    /// The member's links lose so many packets that it should own no keyspace. Set only in the entry for this node
+    /// itself.
     public var losesPackets = false
 
     public init(node: UInt8, region: String, isLeaving: Bool = false, isOverdue: Bool = false) {
@@ -21,7 +23,7 @@ public struct ClusterMember: Equatable, Sendable {
 
 /// Whether a process may vote, and with which promises.
 public enum VotingRight: Equatable, Sendable {
-    /// No keyspace is open, because another process may be the voter.
+    /// The process opens no keyspace, because another process may be voting under the same voter ids.
     case withheld
     /// The process may vote. Each folder keeps its promises and its voter id, unless the folder is a copy.
     case granted
@@ -34,7 +36,7 @@ public enum VotingRight: Equatable, Sendable {
 public enum KeyspaceChange: Equatable, Sendable {
     /// Moves the ownership to the given node and pins it there. With nil, the ownership follows the traffic.
     case owner(UInt8?)
-    /// Nil chooses the voters automatically.
+    /// Moves the votes to the given nodes. With nil, the voters are chosen automatically.
     case voters([UInt8]?)
 }
 
@@ -44,10 +46,11 @@ public enum ConsensusInput: Sendable {
     /// Take part in a keyspace: on every node, at every start, always with the same first configuration. `label` is
     /// stored in the folder for offline tools.
     case open(KeyspaceID, first: Configuration, label: [UInt8])
-    /// Forget the keyspace and delete its folder, whether it is open or not.
+    /// Forget the keyspace and delete its folder, whether it is open or not. With `keepsFolder`, a folder on disk that
+    /// has log entries is renamed instead.
     case drop(KeyspaceID, keepsFolder: Bool = false)
-    /// Copy the best log in reach into a new keyspace whose only voter is this node, and answer `recovered`. A trial
-    /// only finds that log.
+    /// Copy the best log in reach into the new keyspace `as`, whose only voter is this node, and answer `recovered`. A
+    /// trial only reports which log would be used, and creates no keyspace.
     case recover(KeyspaceID, as: KeyspaceID, isTrial: Bool = false)
     /// Forwarded to the owner, and answered with `changed`.
     case change(KeyspaceID, KeyspaceChange, ticket: UInt64)
@@ -56,7 +59,8 @@ public enum ConsensusInput: Sendable {
     case send(AddressedMessage)
     /// All members, including this node.
     case members([ClusterMember])
-    /// A change closes all keyspaces, and opens them again unless the right is withheld.
+    /// Sets this process's right to vote. A different right closes all keyspaces, and opens them again unless it is
+    /// `withheld`.
     case votingRight(VotingRight)
     /// The process is stopping: hand over every keyspace that it owns, and start no election.
     case retire
@@ -72,18 +76,18 @@ public enum ConsensusEvent: Sendable {
     case changed(ticket: UInt64, failure: String?)
     case received([UInt8], from: LinkEnd)
     case route(KeyspaceID, VoterRoute)
-    /// Messages in either direction may have been lost.
+    /// The link has closed, so messages in either direction may have been lost.
     case linkClosed(LinkEnd)
     case notice(String)
     case warning(String)
 }
 
 public enum RecoveryOutcome: Sendable {
-    /// Where a recovery continues, and what it loses.
+    /// A description for the operator: the log from which a recovery continues, and the writes that it loses.
     public struct Account: Sendable {
         /// The copy and its last entry, such as "the log of node 2, up to entry 16".
         public var source: String
-        /// Whole sentences, without the last full stop.
+        /// Describes the lost writes in whole sentences, without the last full stop.
         public var loss: String
         /// Entries that were committed or synced are known to be missing.
         public var isLossCertain: Bool
@@ -91,19 +95,20 @@ public enum RecoveryOutcome: Sendable {
 
     case done(first: Configuration, Account)
     case trial(Account)
-    /// No usable copy is in reach. `damage` describes what is wrong with that of this node, if it has one.
+    /// No usable copy is in reach. `damage` describes the damage to this node's own copy; nil if none is known.
     case failed(damage: String?)
 }
 
-/// The nodes to which an origin sends its requests.
+/// The nodes to which this node sends its clients' requests for one keyspace.
 public struct VoterRoute: Equatable, Sendable {
     /// Nil while no serving owner is known, or there is no link to it.
     public var owner: UInt8?
     /// Changes whenever requests that were sent to the owner may have been dropped, even if `owner` is the same.
     public var epoch = 0
-    /// A reachable voter or learner of this region, or else `nearest`.
+    /// The node for LOCAL reads: a reachable voter or learner of this region, or else `nearest`.
     public var local: UInt8?
-    /// The reachable copy with the lowest round trip, which may be this node.
+    /// The node for NEAREST reads: the reachable copy with the lowest round trip, which may be this node. Nil if there
+    /// is none.
     public var nearest: UInt8?
 
     public init() {}
@@ -121,7 +126,7 @@ public struct KeyspaceStatus: Equatable, Sendable {
 
     public struct VoterStatus: Equatable, Sendable {
         public var voter: Voter
-        /// The committed entries that it lacks.
+        /// The number of committed entries that the voter lacks.
         public var lagEntries: Int
         /// The voter has answered the owner within the election timeout.
         public var isResponsive: Bool
@@ -132,15 +137,16 @@ public struct KeyspaceStatus: Equatable, Sendable {
     public var owner: UInt8?
     public var ballot: Ballot
     public var commit: Int
-    /// The last entry in this node's state, and the first index of its snapshot.
+    /// The index of the last entry that this node's runner has applied. `snapshotIndex` is the entry after which replay
+    /// of this node's snapshot starts.
     public var applied: Int
     public var snapshotIndex: Int
-    /// The size of this node's log since that snapshot.
+    /// The size of this node's log since its snapshot.
     public var logBytes: Int
     public var configuration: Configuration
     public var voters: [VoterStatus]
     public var learners: [VoterStatus]
-    /// Counted on this node since its start.
+    /// This and the next two counters count events on this node since it opened the keyspace.
     public var reloads: Int
     public var takeovers: Int
     public var handOvers: Int
@@ -152,7 +158,8 @@ public struct KeyspaceStatus: Equatable, Sendable {
     public var damage: String?
     /// The right under which this process has opened the keyspace.
     public var votingRight = VotingRight.granted
-    /// Since it opened the keyspace, this node is still loading it, or about to take over the vote of its former folder.
+    /// This node is still loading the keyspace after opening it, or is waiting to regain the vote that it had under a
+    /// former voter id.
     public var isCatchingUp = false
 
     /// Whether the voters that answer are a commit quorum.

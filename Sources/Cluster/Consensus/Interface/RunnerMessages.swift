@@ -31,9 +31,11 @@ public struct Proposal: Sendable {
     public var ballot: Ballot
     /// The payload of the log entry. Empty for a batch that needs no entry.
     public var payload: [UInt8]
-    /// Whether a quorum must confirm the owner after the batch ran. False only for LOCAL and NEAREST reads.
+    /// Whether the messages must wait until a quorum has answered a heartbeat round that began after the batch ran,
+    /// which proves that this node was still the owner.
     public var needsRound: Bool
-    /// One for each request. They also measure the traffic of each region.
+    /// One reply for each request. The owner also counts the replies by recipient, to measure the traffic of each
+    /// region.
     public var replies: [AddressedMessage]
     /// Other messages, such as publications.
     public var notices: [AddressedMessage]
@@ -66,9 +68,10 @@ public enum RunnerOrder: Sendable {
     case noteVoters([UInt8])
     /// All entries have been applied: run requests, and propose the results under this ballot.
     case serve(Ballot)
-    /// Run no more requests, drop waiters and watches, and answer `stopped` after the last proposal.
+    /// Run no more requests, drop blocked commands and watches, and answer `stopped` after the last proposal.
     case stop
-    /// While true, too much is uncommitted: queue the requests. `serve` implies false.
+    /// With true, queue requests instead of running them, because too many entries are uncommitted. With false, resume.
+    /// `serve` also ends a pause.
     case pause(Bool)
     /// Begin a snapshot walk between two batches, and answer with its first `snapshotChunk`.
     case beginSnapshot

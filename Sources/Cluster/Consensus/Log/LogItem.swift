@@ -42,7 +42,7 @@ public struct LogItem: Equatable, Sendable {
     public var byteCount: Int { 64 + (payload?.count ?? 0) }
 }
 
-/// Consecutive entries of some log. They continue every log that has `previous`.
+/// Consecutive entries of some log. They can be appended to any log that contains the position `previous`.
 public struct LogFragment: Equatable, Sendable {
     public var previous: LogPosition
     public var items: [LogItem]
@@ -61,9 +61,10 @@ public struct LogFragment: Equatable, Sendable {
 
 /// Describes a snapshot, which was written while entries were applied.
 public struct SnapshotMark: Equatable, Sendable {
-    /// The last entry before the walk began. Replay starts after it.
+    /// The last entry that was applied before writing the snapshot began. Replay starts after it.
     public var first: LogPosition
-    /// The last entry before the walk ended. A loaded state is consistent only from there on.
+    /// The index of the last entry that was applied before writing the snapshot ended. A loaded state is consistent
+    /// only once replay has reached it.
     public var lastIndex: Int
     /// The configuration at `first`.
     public var configuration: Configuration

@@ -44,8 +44,8 @@ public struct LogOutline: Sendable {
         configurations.last { $0.index <= index }
     }
 
-    /// The entries in memory from `first` on, up to `bytesMax`. Returns at least one if `first` is in memory and not
-    /// after `through`.
+    /// The entries in memory from `first` to `through`, ending with the one that reaches `bytesMax`. Returns at least
+    /// one if `first` is in memory and not after `through`.
     func cached(from first: Int, through: Int, bytesMax: Int) -> [LogItem] {
         var items: [LogItem] = []
         var bytes = 0

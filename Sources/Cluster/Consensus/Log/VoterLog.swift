@@ -18,10 +18,10 @@ final class VoterLog {
     private(set) var configurationIndex = 0
     private(set) var durableIndex: Int
     private(set) var durablePromise: Ballot
-    /// The oldest write is waiting for disk space.
+    /// The oldest unfinished write is waiting for disk space.
     var isDiskFull = false
-    /// The position that the log had before damage cut it short. This voter may have acknowledged entries up to there,
-    /// so it takes no part in elections until its log is as good again.
+    /// The log's last position before damage cut it short; nil if the log is whole. This voter may have acknowledged
+    /// entries up to there, so it takes no part in elections until its last position is at least as high again.
     private(set) var lostEnd: LogPosition?
 
     private var changes: [LogChange] = []
@@ -62,8 +62,8 @@ final class VoterLog {
 
     func configuration(at index: Int) -> Configuration { outline.configuration(at: index)?.value ?? firstConfiguration }
 
-    /// Whether this log equals an owner's, or the best log of an election, up to one of that log's positions. Those
-    /// logs have every committed entry.
+    /// Whether this log matches another one up to `position`, a position in the other log. That log must be an owner's,
+    /// or the best log of an election: these have every committed entry, so an index up to `commit` needs no check.
     func agrees(through position: LogPosition) -> Bool { position.index <= commit || outline.contains(position) }
 
     func send(_ message: VotingMessage, to node: UInt8) { context.send(.voting(keyspace, message), to: node) }
@@ -105,8 +105,8 @@ final class VoterLog {
         }
     }
 
-    /// Continues the log with entries that come from no owner, unless they would replace committed ones. Returns
-    /// whether the log has changed.
+    /// Continues the log with a fragment that was not sent by an owner, such as entries salvaged after damage. Does
+    /// nothing if it does not fit, or would replace committed entries. Returns whether the log has changed.
     func attach(_ fragment: LogFragment) -> Bool {
         let count = fragment.items.count
         guard fragment.previous.index <= last.index, fragment.last.ballot <= promised,
@@ -133,7 +133,8 @@ final class VoterLog {
         if case .configuration = item.content { readConfiguration() } else if replaces { readConfiguration() }
     }
 
-    /// A lower index changes nothing: a new owner may know of fewer commits than its followers.
+    /// Raises the commit index. A lower index changes nothing, because a new owner may know of fewer commits than its
+    /// followers.
     func commit(through index: Int) {
         guard invariant(index <= last.index, "entry \(index) is committed in a log of \(last.index)") else { return }
         commit = max(commit, index)

@@ -14,15 +14,15 @@ final class Candidacy {
     private let log: VoterLog
     private var context: ProtocolContext { log.context }
     private var promises: [Source] = []
-    /// The voters of every configuration seen so far.
+    /// The nodes that are sent Prepare: those of the voters in every configuration seen so far.
     private var invited: [UInt8] = []
     /// The voter whose log this candidate adopts. Nil until the promises form a quorum.
     private var best: Source?
     private var fetchedMilliseconds: Int64 = 0
-    /// The time of the last step forward.
+    /// When the election last made progress. Its timeout runs from then.
     private(set) var progressMilliseconds: Int64
 
-    /// The new ballot must already be the log's promise.
+    /// The caller must already have promised the new ballot in `log`; the candidacy runs under `log.promised`.
     init(_ log: VoterLog) {
         self.log = log
         ballot = log.promised
@@ -118,6 +118,7 @@ final class Candidacy {
         olderSlots = rest.filter { $0.payload != nil }.map { LogItem(ballot: ballot, $0.content) }
     }
 
-    /// Empty, except under the fault `fillsSlots`.
+    /// The entries of this node's own log beyond the end of the best log, which the new owner appends again. Empty,
+    /// except under the injected fault `fillsSlots`.
     private(set) var olderSlots: [LogItem] = []
 }

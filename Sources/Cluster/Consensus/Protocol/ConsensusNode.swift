@@ -10,7 +10,7 @@ public final class ConsensusNode {
         var first: Configuration?
         var answersPrepare = false
         var route = VoterRoute()
-        /// Only the last of the requested openings counts.
+        /// The number of requests to open the folder that the disk has not answered. Only the last answer is used.
         var requestCount = 0
     }
 
@@ -18,8 +18,7 @@ public final class ConsensusNode {
     /// Ascending by keyspace.
     private var participants: [Participant] = []
     private var participantsByID: [KeyspaceID: Participant] = [:]
-    /// The participants that are not resting, that is, waiting only for input. The cost of a turn depends only on
-    /// these.
+    /// The participants that a turn processes. The others are resting: they wait for input, and cost a turn nothing.
     private var active: [Participant] = []
     private var reachableNodes: [UInt8] = []
     private var unixMilliseconds: Int64 = 0
@@ -86,7 +85,8 @@ public final class ConsensusNode {
         self.unixMilliseconds = max(unixMilliseconds, 0)
     }
 
-    /// An owner waits five times as long for a quorum before it steps down. Call within a turn.
+    /// Sets the election timeout, and sets to five times that the time after which an owner without a quorum steps
+    /// down. Call within a turn.
     public func setElectionTimeout(milliseconds: Int64) {
         guard milliseconds != context.settings.electionMilliseconds else { return }
         context.settings.electionMilliseconds = milliseconds
@@ -340,13 +340,14 @@ public final class ConsensusNode {
         active.append(participant)
         participants.insert(
             participant, at: participants.firstIndex { $0.log.keyspace > keyspace } ?? participants.count)
-        // A recovery waits for the first route, and a keyspace whose voters are all lost would never get one.
+        // Announce the route even if it is empty: a recovery waits for the first route, and a keyspace whose voters are
+        // all lost would otherwise never get one.
         context.output.events.append(.route(keyspace, participant.view.route))
     }
 
     // MARK: Links
 
-    /// A direct link, which replaces an earlier link with the same node.
+    /// Registers a new direct link, which replaces any earlier link with the same node.
     public func linkOpened(_ end: LinkEnd) {
         precondition(end.node != context.node, "a link of a node with itself")
         linkClosed(end.node)
@@ -428,6 +429,6 @@ public struct LogInspection {
     public var configuration: Configuration { participant.log.configuration }
     public var isOwner: Bool { participant.tenure != nil }
 
-    /// Nil before the snapshot.
+    /// The position of the entry at `index`. Nil if the index is before the snapshot or beyond the end of the log.
     public func position(at index: Int) -> LogPosition? { participant.log.outline.position(at: index) }
 }

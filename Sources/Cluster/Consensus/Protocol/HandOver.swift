@@ -13,10 +13,11 @@ struct TrafficMeter {
 
     init(now: Int64) { windowStartMilliseconds = now }
 
-    /// The region that has dominated the last two windows.
+    /// The region that sent at least `percentMin` of the requests in each of the last two windows; nil if there is
+    /// none.
     var dominantRegion: String? { leader.flatMap { $0.windowCount >= 2 ? $0.region : nil } }
 
-    /// Whether most of the latest requests, however few, have come from this node's region.
+    /// Whether this node's region dominated the last window, or has sent most requests of the current one, however few.
     func isLocal(_ context: ProtocolContext) -> Bool {
         leader?.region == context.region || 2 * requests(from: context.region, context) > requestsByNode.reduce(0, +)
     }
@@ -88,7 +89,8 @@ final class HandOver {
         state = .draining(target, untilMilliseconds: context.now + context.patienceMilliseconds(log.configuration))
     }
 
-    /// The target, once it has the whole log and no reply is held. Call when the runner will propose nothing more.
+    /// The voter to hand over to, once it has the whole log and no reply is held; nil until then. Call when the runner
+    /// will propose nothing more.
     var readySuccessor: Voter? {
         guard case .draining(let target, _) = state, ownership.isDrained, ownership.isResponsive(target),
             let follower = ownership.follower(of: target), follower.matched == log.last.index, follower.isReady
@@ -107,7 +109,8 @@ final class HandOver {
             .sorted { distance($0) < distance($1) }
     }
 
-    /// Begins to hand over if a voter owns at least two keyspaces fewer, and the clients lose nothing by it.
+    /// Begins a hand-over to a voter that owns at least two keyspaces fewer than this node, and returns whether it has.
+    /// The ownership stays in this region if commits do not cross regions, or if most requests come from here.
     func balance() -> Bool {
         let own = context.node
         guard log.configuration.pinnedOwner == nil, case .idle(let until) = state, context.now >= until,

@@ -32,14 +32,16 @@ final class OwnerView {
         self.route = route
     }
 
-    /// The report of an owner that is presumed to be alive.
+    /// The latest report and its sender. Nil if that owner is not presumed to be alive, or this node has promised a
+    /// higher ballot.
     var current: (report: OwnerReport, node: UInt8)? {
         guard let latest, latest.report.ballot >= log.promised else { return nil }
         let isAlive = context.isLinked(latest.node) && context.isRecent(latest.milliseconds, from: latest.node)
         return isAlive || hasIdleOwner || latest.node == context.node ? (latest.report, latest.node) : nil
     }
 
-    /// The owner sends no heartbeats, and its node is alive. A restart would have replaced the link.
+    /// Whether the owner has reported that it is idle, and so sends no heartbeats, and is still alive. The link must be
+    /// the one that carried that report, because a restart of the owner would have replaced it.
     var hasIdleOwner: Bool {
         guard let (link, milliseconds) = idleReport, let latest, latest.report.ballot >= log.promised else {
             return false
@@ -48,7 +50,8 @@ final class OwnerView {
             && context.now - milliseconds < 3 * context.settings.idleTickMilliseconds
     }
 
-    /// Ends the trust in an idle owner that is no longer known to be alive, and returns its node.
+    /// If an idle owner is no longer known to be alive, forgets that it was idle and returns its node. Otherwise
+    /// returns nil.
     func takeLapsedOwner() -> UInt8? { hasIdleOwner ? nil : idleReport.take()?.link.node }
 
     /// The latest known configuration. This node's log alone is not enough: a forwarder's is empty, and a former
@@ -62,7 +65,7 @@ final class OwnerView {
 
     var hasPendingChanges: Bool { !pending.isEmpty }
 
-    /// Returns whether the report is the latest.
+    /// Stores the report as `latest` and returns true, unless a report of a higher ballot is already known.
     func take(_ report: OwnerReport, from node: UInt8) -> Bool {
         // A deposed owner that is isolated from the voters may still reach this node.
         if let latest, report.ballot < latest.report.ballot { return false }

@@ -7,20 +7,22 @@ import A2Base
 /// The owner's view of one node that receives its log.
 final class FollowerProgress {
     let node: UInt8
-    /// The voter that answers there. A node that has lost its folder answers as another.
+    /// The voter id in the node's latest answer; nil before its first. A node that has lost its folder answers with a
+    /// new id.
     var voter: VoterID?
-    /// The index of the next entry to send, and of the last one that the follower has synced.
+    /// `next` is the index of the next entry to send, and `matched` that of the last entry that the follower has
+    /// synced.
     var next: Int
     var matched = 0
     var round = 0
-    /// The commit index in the last message to it.
+    /// The commit index in the last message to this follower.
     var sentCommit = 0
-    /// Nil before its first answer.
+    /// When the follower was last heard; nil before its first answer.
     var heardMilliseconds: Int64?
     var isReady = false
-    /// The owner does not know whether the entry before `next` fits, so only heartbeats are sent.
+    /// The owner does not know whether the follower has the entry before `next`, so it sends only heartbeats.
     var isProbing = false
-    /// Answers to earlier rounds say nothing about `next`.
+    /// The round in which probing last began. Answers to earlier rounds say nothing about `next`.
     var probeRound = 0
     var isReadingDisk = false
     var inFlight = Fifo<(end: Int, byteCount: Int)>()
@@ -55,7 +57,8 @@ final class Ownership {
     /// When the next round is due at the latest.
     private(set) var roundDueMilliseconds: Int64 = 0
 
-    /// While no heartbeats are sent, the silence of the followers does not count.
+    /// When the owner became idle and stopped its heartbeats; nil while it sends them. The followers' silence since
+    /// then does not count towards their timeouts.
     private(set) var idleSinceMilliseconds: Int64?
 
     /// A commit is announced after this long, unless the next entries do so sooner.
@@ -82,8 +85,8 @@ final class Ownership {
         return nil
     }
 
-    /// The progress of a voter. Nil for this node, and for a voter whose node has not answered or answers as another
-    /// voter.
+    /// The progress of a voter. Nil for this node, and for a voter whose node has not answered or answers with another
+    /// voter id.
     func follower(of voter: Voter) -> FollowerProgress? {
         follower(voter.node).flatMap { $0.voter == voter.id ? $0 : nil }
     }
@@ -209,7 +212,8 @@ final class Ownership {
         guard log.commit < log.last.index else { return }
         // The owner sends entries before its own sync, so its copy counts only as far as it is durable.
         let own = context.faults.contains(.acknowledgementBeforeSync) ? log.last.index : log.durableIndex
-        // Copies of an older ballot's entry may still be replaced, however many there are.
+        // Counting commits nothing before this ballot's barrier: an older ballot's entry may still be replaced, however
+        // many copies it has.
         var best = max(log.commit, context.faults.contains(.commitsBeforeBarrier) ? 0 : barrierIndex - 1)
         func consider(_ index: Int) {
             guard index > best, isQuorum(countsSelf: own >= index, { $0.matched >= index }) else { return }

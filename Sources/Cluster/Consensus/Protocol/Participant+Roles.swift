@@ -1,4 +1,4 @@
-/// A participant's way from follower to owner and back, its timers, and its status.
+/// A participant's transitions from follower to owner and back, its timers, and its status.
 import A2Base
 
 extension Participant {
@@ -66,7 +66,8 @@ extension Participant {
         context.notice(log.keyspace, "this node is the owner, with ballot \(log.promised.number)")
     }
 
-    /// Drops the held replies. Their origins send the requests again, to the next owner.
+    /// Ends this node's ownership or candidacy. An owner drops its held replies, and the requesting nodes send the
+    /// requests again to the next owner.
     func stepDown(because reason: String) {
         if tenure != nil {
             context.warn(
@@ -132,7 +133,8 @@ extension Participant {
             || catchUpDeadlineMilliseconds != nil
     }
 
-    /// Whether nothing happens until an input arrives, or a node is lost or found.
+    /// Whether turns may skip this keyspace, because it has nothing to do until an input arrives or a node becomes
+    /// reachable or unreachable.
     var mayRest: Bool {
         switch role {
         case .owner(let tenure): tenure.isIdle && !hasLocalWork
@@ -141,7 +143,8 @@ extension Participant {
         }
     }
 
-    /// The members, the reachable nodes or this node's own intentions have changed.
+    /// Ends the owner's idle period, whether it is this node or another. Call when the members or the reachable nodes
+    /// have changed, or this node begins to retire.
     func noteClusterChange() {
         tenure?.noteActivity()
         if view.hasIdleOwner, let owner = view.latest?.node { log.send(.survey, to: owner) }
@@ -327,7 +330,7 @@ extension Participant {
         }
     }
 
-    /// Describes the entries that damage has taken.
+    /// Describes for the operator which log entries were lost to damage; nil if none were.
     var loss: String? {
         log.lostEnd.map { "the log is unreadable from entry \(log.last.index + 1) on, and had \($0.index) entries" }
     }

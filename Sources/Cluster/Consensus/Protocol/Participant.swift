@@ -10,14 +10,14 @@ final class Participant {
         /// The owner has named this node as its successor, and the new ballot is not durable yet.
         case successor
         case owner(Tenure)
-        /// This node has named a successor, which has not been heard as the owner yet.
+        /// This node has named a successor, and has not yet heard from it as the owner.
         case predecessor(of: Voter)
     }
 
     /// The answer that this node owes to the node whose ballot it has promised.
     private struct Acknowledgement {
         var node: UInt8
-        /// The log equals the owner's up to here.
+        /// The index up to which this node's log equals the owner's.
         var matched = 0
         var round = 0
         var sentEnd = 0
@@ -34,7 +34,8 @@ final class Participant {
     private var acknowledgement: Acknowledgement?
     /// The candidate to which a Promise is due after the sync.
     private var promiseRecipient: UInt8?
-    /// When an owner or a candidate was last heard, and when that owner last sent its log.
+    /// When an owner or a candidate was last heard; nil if never. `acceptMilliseconds` is when an owner last sent
+    /// entries or a heartbeat, or reported that this node has a copy.
     private var contactMilliseconds: Int64?
     private(set) var acceptMilliseconds: Int64
     var electionMilliseconds: Int64 = 0
@@ -48,7 +49,7 @@ final class Participant {
     /// When this node stops waiting to load the keyspace and get its vote; progress extends it. Nil once the wait has
     /// ended.
     var catchUpDeadlineMilliseconds: Int64?
-    /// The commit index of the first owner that was heard.
+    /// The commit index in the first report heard from a serving owner. This node must reach it to have caught up.
     var catchUpIndex: Int?
     /// The status at the time when the keyspace began to rest. Non-nil only while it rests, and the node's turns skip
     /// it.
@@ -84,7 +85,8 @@ final class Participant {
         return heard.map { context.now - $0 < context.settings.electionMilliseconds } ?? false
     }
 
-    /// Runs a step of the repair, unless an owner's stream does that work.
+    /// Calls `step` on the repair in progress, if any. Skips it while an owner or a candidate is heard, because the
+    /// owner's stream then completes the log.
     func continueRepair(_ step: (PeerRepair) -> Void) {
         guard let repair, case .follower = role, !hearsOwner else { return }
         acknowledgement = nil
@@ -96,7 +98,8 @@ final class Participant {
         electionMilliseconds = context.now + patience + Int64(context.random.below(Int(patience / 2) + 1))
     }
 
-    /// An owner or a candidate with the promised ballot, or a higher one, is alive.
+    /// Postpones this node's election, and ends its pre-vote or its wait for a successor. Call on hearing from an owner
+    /// or a candidate whose ballot is at least the promised one.
     private func noteContact() {
         switch role {
         case .probing, .predecessor: role = .follower
@@ -107,7 +110,8 @@ final class Participant {
         postponeElection()
     }
 
-    /// Promises a higher ballot. Returns false, and refuses the sender, if the ballot is lower.
+    /// Promises `ballot` if it is higher than the current promise, and sends `refuse` if it is lower. Returns whether
+    /// the message may be processed: false for a lower ballot, and for a ballot of this node's own.
     private func observe(_ ballot: Ballot, from node: UInt8) -> Bool {
         if ballot > log.promised { promise(ballot) }
         guard ballot == log.promised else {
@@ -195,7 +199,8 @@ final class Participant {
         }
     }
 
-    /// Why a message cannot be true, given this node's state. One of an earlier ballot is merely late.
+    /// Why a message is impossible, given this node's state; nil if it is possible. A message of an earlier ballot is
+    /// merely late, and is not checked.
     private func contradiction(in message: VotingMessage, from node: UInt8) -> String? {
         switch message {
         case .accept(let accept) where accept.ballot >= log.promised:
@@ -211,7 +216,9 @@ final class Participant {
         }
     }
 
-    /// The log of a current ballot has every committed entry, and its owner never replaces an entry that it has sent.
+    /// Describes how the received entries contradict one that this node has committed, or matched under the same
+    /// ballot; nil if they do not. A correct sender never does that: the log of a current ballot has every committed
+    /// entry, and its owner never replaces an entry that it has sent.
     private func conflict(of items: [LogItem], after previous: LogPosition, under ballot: Ballot) -> String? {
         let matched = ballot == log.promised ? acknowledgement?.matched ?? 0 : 0
         let fixedEnd = min(max(log.commit, matched), previous.index + items.count)
@@ -339,7 +346,8 @@ final class Participant {
         log.send(.entries(log.promised, previous: previous, items), to: node)
     }
 
-    /// Whether this node copies the log of `node` under this ballot.
+    /// Whether this node may take a snapshot that `node` sends under `ballot`. The ballot must be the promised one,
+    /// this node must not be the owner, and a candidate must be fetching from `node`.
     private func isSource(_ node: UInt8, _ ballot: Ballot) -> Bool {
         ballot == log.promised && tenure == nil && candidacy?.isFetching(from: node) != false
     }

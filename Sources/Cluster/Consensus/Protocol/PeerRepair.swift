@@ -18,7 +18,7 @@ final class PeerRepair {
     private var context: ProtocolContext { log.context }
     private var salvaged: [LogFragment]
     private var source: Source?
-    /// The best log that another node has offered, and the last node whose entries were taken.
+    /// The best log that another node has offered. `copiedNode` is the last node whose entries were taken.
     private var best: (node: UInt8, last: LogPosition)?
     private(set) var copiedNode: UInt8?
     /// The voters that have answered with an undamaged log, and follow no owner.
@@ -33,7 +33,7 @@ final class PeerRepair {
         attachSalvaged()
     }
 
-    /// No other node has had anything to add for a while.
+    /// Whether the repair can get no further: no node is linked, or there has been no progress for an election timeout.
     var isExhausted: Bool {
         context.linkedNodes.isEmpty
             || context.now - progressMilliseconds > context.patienceMilliseconds(log.configuration)

@@ -34,7 +34,7 @@ final class ProtocolContext {
     /// as a stall.
     var diskProgressMilliseconds: Int64 = 0
     var output = ConsensusOutput()
-    /// By node.
+    /// The direct links, indexed by node id; nil where there is none.
     var links = [Link?](repeating: nil, count: 256)
     /// Ascending.
     var linkedNodes: [UInt8] = []
@@ -58,7 +58,8 @@ final class ProtocolContext {
         self.random = random
     }
 
-    /// A node without a disk forgets its promises when it stops, so it has to give up its votes first.
+    /// Whether this node must give up its votes: it is leaving the cluster, or it is stopping and has no disk, so that
+    /// it will forget its promises.
     var isLeaving: Bool { isRetiring && !isDurable || members.contains { $0.node == node && $0.isLeaving } }
 
     var losesPackets: Bool { members.contains { $0.node == node && $0.losesPackets } }

@@ -12,9 +12,9 @@ final class RunnerFeed {
         case loading(offset: Int?)
         case following
         case serving(Ballot)
-        /// Proposals may still arrive.
+        /// The runner has been ordered to stop serving this ballot, but its proposals may still arrive.
         case stopping(Ballot)
-        /// The state may be ahead of the commit.
+        /// The runner has stopped serving this ballot. Its state may include entries that are not committed.
         case stopped(Ballot)
         /// The files from which the state is built are damaged.
         case unreadable
@@ -33,7 +33,7 @@ final class RunnerFeed {
     private var awaitedCount = 0 {
         didSet { invariant(awaitedCount >= 0, "the runner or the disk has answered without an order") }
     }
-    /// The end of the unanswered `apply`.
+    /// The position of the last entry in the unanswered `apply` order.
     private var applying = LogPosition.start
     /// The commit index when loading began.
     private var loadTarget = 0
@@ -56,7 +56,8 @@ final class RunnerFeed {
         }
     }
 
-    /// Whether the state is that of an entry, rather than a partly replayed snapshot.
+    /// Whether the runner's state is exactly the result of the log up to `position`. It is not while a snapshot is
+    /// loaded or only partly replayed, or a reload is due.
     var isConsistent: Bool {
         !needsReload && (phase == .following || isServing) && position.index >= (log.outline.snapshot?.lastIndex ?? 0)
     }
@@ -159,7 +160,8 @@ final class RunnerFeed {
 
     // MARK: Orders
 
-    /// Decides whether a former owner can keep its state. `owned` is the ballot that this node owns now.
+    /// Once the runner has stopped under a ballot that this node no longer owns, decides whether its state can follow
+    /// the log or must be reloaded. `owned` is the ballot that this node owns now; nil if none.
     func judgeStoppedState(owned: Ballot?) {
         guard case .stopped(let ballot) = phase, ballot != owned else { return }
         // The next owner may still commit the last entries, which spares the reload.
@@ -174,7 +176,8 @@ final class RunnerFeed {
         }
     }
 
-    /// `mayReset` is false while a snapshot chunk is awaited.
+    /// Gives an idle runner its next order to reset, load or apply. `mayReset` is false while the runner owes a
+    /// snapshot chunk, which postpones a reload.
     func advance(mayReset: Bool) {
         guard isIdle else { return }
         switch phase {

@@ -5,7 +5,7 @@ final class SnapshotDraft {
     private struct Walk {
         let logBytesBefore: Int
         var first: LogPosition?
-        /// Set by the last chunk.
+        /// The runner's log position when the last chunk arrived; nil until then.
         var last: LogPosition?
         var byteCount = 0
     }
@@ -14,7 +14,7 @@ final class SnapshotDraft {
         let node: UInt8
         let ballot: Ballot
         let mark: SnapshotMark
-        /// Nil after the last piece.
+        /// The offset of the next piece to request; nil after the last piece.
         var offset: Int? = 0
         var progressMilliseconds: Int64
     }
@@ -35,7 +35,8 @@ final class SnapshotDraft {
     /// The runner owes a chunk, possibly of an abandoned walk.
     private(set) var awaitsChunk = false
     private var retryMilliseconds: Int64 = .min
-    /// Why the snapshot or an entry after it cannot be read. A snapshot of the state in memory replaces both.
+    /// Why the stored snapshot or a later entry cannot be read; nil if there is no damage. The remedy for either is a
+    /// new snapshot of the state in memory.
     var damage: String?
 
     init(_ log: VoterLog, _ feed: RunnerFeed) {
@@ -93,7 +94,9 @@ final class SnapshotDraft {
 
     // MARK: The runner's walk
 
-    /// `isLogNeeded`: another node is still reading the old snapshot or the entries after it.
+    /// Begins a snapshot if the log has grown enough or is damaged, and abandons an incoming transfer that has stalled.
+    /// `isLogNeeded` means that another node is still reading the old snapshot or the entries after it; the log may
+    /// then grow four times as large.
     func beginIfDue(isLogNeeded: Bool) {
         if case .receiving(let transfer) = state,
             context.now - transfer.progressMilliseconds > context.settings.retentionMilliseconds
@@ -139,7 +142,8 @@ final class SnapshotDraft {
 
     // MARK: Another node's snapshot
 
-    /// Offers are repeated, which also recovers from a lost request or piece.
+    /// Starts to copy the snapshot that `node` offers. A repeated offer requests the awaited piece again if it is
+    /// overdue, which recovers from a lost request or piece.
     func takeOffer(_ mark: SnapshotMark, from node: UInt8) {
         guard context.now >= retryMilliseconds else { return }
         if case .receiving(var transfer) = state, transfer.node == node, transfer.mark == mark,
@@ -186,7 +190,8 @@ final class SnapshotDraft {
     }
 
     private func continueTransfer(_ transfer: Transfer) -> Bool {
-        // A log that agrees with the snapshot may have acknowledged entries after it.
+        // Abandon the transfer if the ballot has changed, or if the log now agrees with the snapshot: this node may
+        // then have acknowledged later entries, which installing the snapshot would erase.
         guard transfer.ballot == log.promised, !log.agrees(through: transfer.mark.first) else {
             probe("a snapshot becomes obsolete during its transfer")
             abandon()

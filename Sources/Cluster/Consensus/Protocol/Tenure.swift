@@ -9,7 +9,7 @@ final class Tenure {
     let handOver: HandOver
     var serviceCount = 0
     var summary: [UInt8] = []
-    /// The last report, and when the next is due.
+    /// The fields of the last report whose change calls for a new report at once; nil before the first.
     var reported: (service: Int?, configurationIndex: Int, isFinal: Bool)?
     var reportDueMilliseconds = Int64.min
     private let log: VoterLog
@@ -34,7 +34,8 @@ final class Tenure {
         reportDueMilliseconds = .min
     }
 
-    /// `mayRest`: this node's files and runner have nothing to do.
+    /// Runs the owner's periodic work, and makes it idle after a quiet period. `mayRest` allows that: this node's files
+    /// and runner have nothing to do.
     func tick(mayRest: Bool) {
         if isIdle {
             reportDueMilliseconds = min(reportDueMilliseconds, log.context.now)

@@ -14,7 +14,8 @@ final class VoterChanges {
     private var move: (from: UInt8, to: UInt8)?
     /// The current voters are the wanted ones, so no change is needed.
     private(set) var isSettled = false
-    /// The operator's voters that are not in the log yet. The requesting node repeats them until they are.
+    /// The voters that the operator has requested (nil for AUTO) and that are not in the log yet, and when the request
+    /// expires. The requesting node repeats it until it is in the log.
     private var request: (namedNodes: [UInt8]?, untilMilliseconds: Int64)?
     /// The commit index at the last ticks, the oldest first.
     private var earlierCommits: [(milliseconds: Int64, index: Int)] = []
@@ -34,8 +35,8 @@ final class VoterChanges {
         return applications.updateValue((application, now), forKey: node)?.application != application || !wasPresent
     }
 
-    /// The clock by which applications age. It stops while the owner is idle, because an idle owner rarely asks for
-    /// them.
+    /// The clock by which applications age. It stops while the owner is idle, because applications answer the owner's
+    /// reports, and an idle owner rarely reports.
     private var now: Int64 { ownership.idleSinceMilliseconds ?? context.now }
 
     func discount(idleMilliseconds: Int64) {
@@ -111,7 +112,8 @@ final class VoterChanges {
         return configuration
     }
 
-    /// `dominantRegion` sends most of the requests.
+    /// Compares the voters with the wanted ones, and begins a change once the new voters have caught up.
+    /// `dominantRegion` is the region that sends most of the requests, if there is one.
     func tick(dominantRegion: String?) {
         defer { earlierCommits = earlierCommits.suffix(Self.earlierCommitsMax - 1) + [(context.now, log.commit)] }
         if let until = request?.untilMilliseconds, context.now > until { request = nil }
@@ -254,7 +256,8 @@ final class VoterChanges {
         ownership.replicate(toLearners: learners(beside: configuration.next ?? configuration.current))
     }
 
-    /// Nil to keep the present voters.
+    /// The voters that the keyspace should have, given the available nodes and the home region. Nil to keep the present
+    /// voters.
     private func wanted(_ configuration: Configuration, home: String?) -> VoterSet? {
         let choice = choice(scope: configuration.scope, home: home)
         let available = choice.applicants.map(\.voter)

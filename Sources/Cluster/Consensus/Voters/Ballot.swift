@@ -1,6 +1,7 @@
 /// The identifiers of the protocol: keyspaces, voters and ballots.
 
-/// Random, and never reused: a keyspace that is dropped and created again has another id.
+/// Identifies a strong keyspace. It is random and never reused: a keyspace that is dropped and created again has
+/// another id.
 public struct KeyspaceID: Hashable, Comparable, Sendable, CustomStringConvertible {
     public let rawValue: UInt64
 
@@ -28,7 +29,8 @@ public struct VoterID: Hashable, Comparable, Sendable, CustomStringConvertible {
 /// successor needs no phase 1 to know every entry that may have been committed.
 public struct Ballot: Hashable, Comparable, Sendable, CustomStringConvertible {
     public let counter: Int
-    /// The candidate of the election, and the number of hand-overs since then.
+    /// The candidate of the election from which this ballot derives. `succession` is the number of hand-overs since
+    /// that election.
     let elected: VoterID
     var succession = 0
     /// The holder of this ballot.

@@ -20,7 +20,7 @@ public struct Voter: Hashable, Sendable {
 }
 
 public enum CommitScope: UInt8, Sendable {
-    /// As `global` with three regions. With two, one region commits and the other is sent a copy.
+    /// Like `global` if there are at least three regions. With two, one region commits and the other is sent a copy.
     case automatic
     /// A commit waits only for the owner's region.
     case local
@@ -81,8 +81,8 @@ public struct Configuration: Equatable, Sendable {
     public var namedNodes: [UInt8]?
     /// The node that the operator named as owner. Nil for AUTO.
     public var pinnedOwner: UInt8?
-    /// A voter in the region of the keyspace's clients, around which AUTO arranges the voters. In a new keyspace it
-    /// starts an election at once.
+    /// The node of a voter in the region of the keyspace's clients. AUTO arranges the voters around that region. In a
+    /// new keyspace, this node starts an election at once.
     public var homeNode: UInt8
 
     public init(_ voters: VoterSet, scope: CommitScope, namedNodes: [UInt8]? = nil, founder: UInt8) {

@@ -22,7 +22,7 @@ struct VoterChoice {
 
     let applicants: [Applicant]
     let scope: CommitScope
-    /// The nodes to choose where there is a choice, the most wanted first.
+    /// The node ids to prefer where there is a choice of voters, the most wanted first.
     let preferred: [UInt8]
     /// This region gets voters first.
     let homeRegion: String?
@@ -125,8 +125,8 @@ struct VoterChoice {
 }
 
 extension Configuration {
-    /// The configuration of a new keyspace. The first owner is in the founder's region if a voter is, and is the
-    /// founder unless another node has less to do.
+    /// The configuration of a new keyspace. The first owner is the voter that owns the fewest keyspaces, in the
+    /// founder's region if that has a voter; the founder wins a tie.
     public static func first(
         applicants: [Applicant], scope: CommitScope, namedNodes: [UInt8]?, founder: UInt8,
         load: KeyspaceLoad = KeyspaceLoad()

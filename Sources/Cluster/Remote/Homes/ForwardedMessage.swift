@@ -14,17 +14,19 @@ import A2Consensus
 import A2NodeState
 
 public struct ForwardedRequest {
-    /// The data that the items are about. A request with partitions has a single item.
+    /// The data that the request's items (commands or transactions) are about. A request with partitions has a single
+    /// item.
     enum Extent: Equatable {
         case slots
         /// The home must serve all of these partitions.
         case served(PartitionSet)
-        /// WAIT also asks about partitions that the home has given up.
+        /// For WAIT: the partitions that the client wrote at this home. The home answers even for those that it has
+        /// since given up.
         case written(PartitionSet)
-        /// A2.RELAY: whatever the node has.
+        /// For A2.RELAY: whatever data the receiving node holds.
         case wholeNode
 
-        /// See `SpreadSession.scope`.
+        /// The partitions that a command without keys, such as KEYS or WAIT, has to cover; nil for other requests.
         var scope: PartitionSet? {
             switch self {
             case .served(let partitions), .written(let partitions): partitions
@@ -38,7 +40,8 @@ public struct ForwardedRequest {
     /// The slot of each item.
     var slots: [UInt16] = []
     var body: [UInt8] = []
-    /// See `SpreadSession.isRoutedAgain`. Such a request never leaves its loop, so this is not encoded.
+    /// The commands' keys have left a strong keyspace, so the commands are routed again. Such a request never leaves
+    /// its loop, so this is not encoded.
     var isRoutedAgain = false
 
     public var clientAddress: [UInt8] { context.address }
@@ -94,7 +97,7 @@ public struct ForwardedMessage {
         /// The command has blocked, and its reply follows later. If the home changes, the next one gets `body`, in
         /// which XREAD's `$` is resolved.
         case blocked(timeoutMilliseconds: Int64, body: [UInt8])
-        /// Nil means all keys.
+        /// Keys whose cached values the tracking client must drop. Nil means all keys.
         case invalidate([[UInt8]]?)
         /// The home no longer tracks anything for the client.
         case trackingEnded

@@ -25,7 +25,8 @@ final class ForwardingClient {
     }
 
     let remote: RemoteClient
-    /// The links whose other ends may have a session for this client, and those that know its `BroadcastTracking`.
+    /// The links whose other ends may have a session for this client. `subscribed` are the links whose other ends know
+    /// its `BroadcastTracking`.
     private(set) var visited: [LinkEnd] = []
     var subscribed: [LinkEnd] = []
     var parts: [Part] = []
@@ -36,8 +37,8 @@ final class ForwardingClient {
     private var writes: [Writes] = []
     /// The partitions that the client wrote at homes which then dropped them, and whose links have since closed.
     private var passedOn = PartitionSet()
-    /// The lowest replica count that WAIT had confirmed for writes at homes that were then lost. The next WAIT takes
-    /// it.
+    /// The lowest replica count that WAIT had confirmed for writes at homes whose links then closed; nil if there were
+    /// none. It caps the reply of the next WAIT, which clears it.
     private var lostCount: Int?
 
     init(_ remote: RemoteClient) { self.remote = remote }
@@ -82,7 +83,8 @@ final class ForwardingClient {
         if lost.partitions.intersects(held) { lostCount = min(lostCount ?? .max, lost.confirmedCount) }
     }
 
-    /// Gives a WAIT one piece for each home that has to be asked. A lost home lowers the count of one WAIT only.
+    /// Gives a WAIT one piece for each home at which the client has written. `writtenHere` are the partitions that it
+    /// wrote on this node without forwarding. A lost home lowers the count of this WAIT, but not of later ones.
     func aimWait(_ batch: RemoteBatch, writtenHere: PartitionSet) {
         if !writtenHere.isEmpty { noteWrite(to: writtenHere, on: .loopback) }
         var targets = writes.map { RemoteBatch.Target.link($0.link, $0.partitions) }

@@ -21,7 +21,7 @@ public final class HomeDestination: RemoteDestination {
     private let node: Node
     /// By client id.
     private var clients: [UInt64: ForwardingClient] = [:]
-    /// The clients whose next round waits for a home, and those that track with BCAST.
+    /// The clients whose next round waits for a home. `subscribers` are the clients that track with BCAST.
     private var waiting: [ForwardingClient] = []
     private var subscribers: [ForwardingClient] = []
     /// A lower bound on the deadlines of all parts.
@@ -217,7 +217,8 @@ public final class HomeDestination: RemoteDestination {
         }
     }
 
-    /// Nil if the piece has to wait, or has failed.
+    /// The link to the partition's home. Nil if there is none now: the piece at `index` then has to wait, or is
+    /// answered with an error if the partition is down.
     private func link(for partition: Int, _ index: Int, of batch: RemoteBatch) -> LinkEnd? {
         if case .link(let link) = routes.destination(of: partition) { return link }
         if routes.down.contains(partition) { failAsDown(index, of: batch) }
@@ -228,7 +229,8 @@ public final class HomeDestination: RemoteDestination {
     /// piece.
     private func divide(_ index: Int, of batch: RemoteBatch, _ partitions: PartitionSet, _ client: ForwardingClient) {
         if partitions.intersects(routes.down) { return failAsDown(index, of: batch) }
-        // A flush must not begin while it may be unable to finish.
+        // Send nothing while any home is unreachable, so that FLUSHDB or FLUSHALL does not begin when it may be unable
+        // to finish.
         let destinations = partitions.array.map(routes.destination)
         guard !destinations.contains(.unreachable), case .link(let link)? = destinations.first(where: { $0 != .later }),
             !client.parts.contains(where: { $0.link == link })
@@ -474,7 +476,9 @@ public final class HomeDestination: RemoteDestination {
         if routes.isHandingOver || !waiting.isEmpty { nextTickMilliseconds = min(nextTickMilliseconds, now) }
     }
 
-    /// `isBusyHere`: a command that this loop has admitted directly has not ended yet.
+    /// Advances the handovers, expires overdue requests and retries the waiting clients. `isBusyHere` means that a
+    /// script which this loop admitted without forwarding is still running; a handover away from this node waits for
+    /// it.
     public func tick(now: Int64, isBusyHere: Bool) {
         guard now >= nextTickMilliseconds else { return }
         routes.advanceHandovers(now: now) { link, partitions in

@@ -27,13 +27,13 @@ public final class HostedSession {
     private var body = BodyReader()
     /// The start of the next item in the body.
     private var offset = 0
-    /// For each item that has ended, the end of its reply.
+    /// For each item that has ended, the offset in the output at which its reply ends.
     private var replyEnds: [Int] = []
     private var isItemRunning = false
-    /// The rest of the request does not run here.
+    /// Set when the rest of the request must not run here: the ending to report to the origin. Otherwise nil.
     private var ending: ForwardedReply.Ending?
     public var scriptCalls: ScriptCalls = []
-    /// See `ForwardedReply.restitution`.
+    /// The command that undoes a blocking pop, in case its client has disconnected; empty if there is none.
     public var restitution: [[UInt8]] = []
 
     public static let relayedReplyBytesMax = 16 << 20
@@ -50,14 +50,15 @@ public final class HostedSession {
     public var hasStartedItems: Bool { isItemRunning || !replyEnds.isEmpty }
     public var memoryBytes: Int { request?.body.count ?? 0 }
 
-    /// The partition of the item that is next or under way.
+    /// The partition of the item that is next or under way. Nil if no item is left, if the request is not addressed by
+    /// slots, or if it is being routed again.
     public var partition: Int? {
         guard let request, request.extent == .slots, !request.isRoutedAgain, replyEnds.count < request.slots.count
         else { return nil }
         return Int(request.slots[replyEnds.count]) / Slots.perPartition
     }
 
-    /// The slots of the items after that one.
+    /// The slots of the items that follow the one that is next or under way.
     public var laterSlots: ArraySlice<UInt16> { request?.slots.dropFirst(replyEnds.count + 1) ?? [] }
 
     /// Starts a request. `codeVersions` returns the version vector of the stored function libraries, or nil while
@@ -82,8 +83,9 @@ public final class HostedSession {
         if !needed.stamps.isEmpty, codeVersions()?.covers(needed) != true { ending = .finished }
     }
 
-    /// Runs items until one has to wait, and continues after that wait. `served` are the partitions that take clients.
-    /// Returns whether the request has ended.
+    /// Runs items until one has to wait; call again after that wait. Returns whether the request has ended. `served`
+    /// are the partitions that take clients here, `unwatch` ends the session's watch, and `start` offers a command to
+    /// the loop.
     public func run(served: PartitionSet, unwatch: () -> Void, start: Start) -> Bool {
         guard let request else { return false }
         return request.body.withView { bytes in
@@ -131,8 +133,9 @@ public final class HostedSession {
         return progress
     }
 
-    /// The link to a restarted node can open before the origin hears that the node rejects writes. Instead of passing
-    /// LOADING on to its client, the origin then routes the write again.
+    /// Ends the request and returns true if the command may write while this node is still recovering from a restart.
+    /// The origin then routes the write again, instead of passing LOADING on to its client. This is needed because the
+    /// link can open before the origin hears that the node rejects writes.
     private func stopsForRecovery(_ flags: CommandFlags) -> Bool {
         guard flags.mayWrite, !node.admitsPlainly(.write), node.shutGate == .recovering else { return false }
         ending = .finished
@@ -163,7 +166,7 @@ public final class HostedSession {
         session.pointee.tracking?.hasException = isRead
     }
 
-    /// Nil ends all tracking.
+    /// Sets the session's BCAST tracking options. Nil ends all of its tracking.
     public func subscribe(_ broadcast: BroadcastTracking?) {
         guard let broadcast else { return node.listeners.tracking.set(nil, of: session) }
         setTracking(.broadcast, prefixes: broadcast.prefixes, skipsOwnWrites: broadcast.skipsOwnWrites)
@@ -177,7 +180,8 @@ public final class HostedSession {
         node.listeners.tracking.set(tracking, of: session)
     }
 
-    /// The item that is under way has been withdrawn before it had any effect.
+    /// Ends the request early. Call when the item under way has been withdrawn before it had any effect; it gets no
+    /// reply.
     public func stop(_ ending: ForwardedReply.Ending = .finished) {
         isItemRunning = false
         self.ending = ending
@@ -246,7 +250,8 @@ public struct HandoverService {
         questions.append(Question(link: link, message: message, untilMilliseconds: now + Self.waitMillisecondsMax))
     }
 
-    /// The answers that are due. `versions` returns nil for a partition that is locked for long.
+    /// Removes the questions that can be answered or have timed out, and returns their answers. `versions` gives a
+    /// partition's version vector, or nil while the partition is locked for long.
     public mutating func answers(now: Int64, versions: (Int) -> VersionVector?) -> [(
         link: LinkEnd, message: ForwardedMessage
     )] {

@@ -31,9 +31,11 @@ extension RemoteBatch {
         case shared(slot: Int)
         /// The homes of all these partitions. The piece is divided among them before it is sent.
         case partitions(PartitionSet)
-        /// The home of this partition, which also covers the following ones that it is the home of.
+        /// For SCAN: the home of this partition. It also scans the following partitions, as long as it is their home
+        /// too.
         case scan(partition: Int)
-        /// For WAIT. The piece is divided into one for each link.
+        /// For WAIT: the homes at which the client has written. `writtenHere` are the partitions that it wrote on this
+        /// node. The piece is divided into one for each link.
         case writtenHomes(writtenHere: PartitionSet)
         case link(LinkEnd, PartitionSet)
     }
@@ -60,14 +62,14 @@ extension RemoteBatch {
     }
 
     public struct Piece {
-        /// The piece's item in `body`.
+        /// The range of `body` that holds the piece's encoded command or transaction.
         var bytes: Range<Int>
         public var target: Target
         public var mayWrite = false
         public var watchRole = WatchRole.none
         var state = State.pending
 
-        /// Nil if it has several, or needs none.
+        /// The partition of the piece's target. Nil if the target has several partitions, or none.
         var partition: Int? {
             switch target {
             case .slot(let slot), .shared(let slot): slot / Slots.perPartition
@@ -89,7 +91,7 @@ extension RemoteBatch {
 }
 
 extension RemoteBatch.Target {
-    /// For the destination of keys that are in one place.
+    /// Converts a destination whose keys are all in one place; one that has to be split is not allowed.
     init(_ destination: Destination) {
         switch destination {
         case .thisNode: self = .routedAgain
@@ -114,9 +116,10 @@ extension RemoteBatch.Target {
 
 /// The keys of one command, grouped by the place that serves them.
 struct KeyParts {
-    /// The keys are positions among the arguments. CRDT keys come first, so that their homes work in one round.
+    /// Each target with its keys, given as positions among the arguments. The groups of CRDT keys come first, so that
+    /// all their homes can be asked in one round.
     private(set) var groups: [(target: RemoteBatch.Target, keys: [Int])] = []
-    /// The group of each key.
+    /// For each key in argument order, the index of its group in `groups`.
     private(set) var order: [Int] = []
 
     init(_ split: KeySplit, _ arguments: Arguments, keysEnd: Int, database: Int) {

@@ -13,7 +13,7 @@ struct CodeLookup {
         case libraries(VersionVector)
     }
 
-    /// Both are valid for one `ScriptStore.generation`.
+    /// This cache of scripts and `versions` are valid only while `ScriptStore.generation` equals `generation`.
     private var loaded: [ScriptHash: Script] = [:]
     private var versions: VersionVector?
     private var generation: UInt64 = 0

@@ -1,9 +1,10 @@
-/// The end of A2.TOKEN and A2.AWAIT, which run at the homes of a token's partitions.
+/// Combines the replies to A2.TOKEN and A2.AWAIT, which run at the homes of a token's partitions.
 import A2Base
 import A2NodeState
 
 extension RemoteBatch {
-    /// The first piece's reply becomes the union of the homes' tokens.
+    /// Adds the awaited or collected tokens to `tokens.known`, unless a home replied with an error. For A2.TOKEN, the
+    /// resulting token also replaces the first piece's reply.
     func conclude(_ use: TokenUse) {
         let answers = pieces.map { reply(to: $0).array }
         guard !answers.contains(where: { $0.first == UInt8(ascii: "-") }) else { return }

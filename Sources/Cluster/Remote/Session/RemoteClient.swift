@@ -25,12 +25,12 @@ public final class RemoteClient {
     }
 
     public let id: UInt64
-    /// Nil once it has disconnected.
+    /// The address of the client's connection; nil once the client has disconnected.
     public internal(set) var address: ClientAddress?
     public internal(set) var batch: RemoteBatch?
     /// Where the client's keys are watched. Nil if the watch is lost, which fails the client's next transaction.
     public var watch: Watch?
-    /// Nil unless it tracks with BCAST.
+    /// The client's BCAST options; nil unless it tracks with BCAST.
     public internal(set) var broadcast: BroadcastTracking?
     var stage = Stage.betweenRounds
     var user: (user: User, rules: [UInt8])?

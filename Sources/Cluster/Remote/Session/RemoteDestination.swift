@@ -6,11 +6,11 @@ import A2NodeState
 
 open class RemoteDestination {
     public enum Report {
-        /// The client's command waits for an event. A timeout of 0 is none.
+        /// The client's command has blocked. A timeout of 0 means that it waits without limit.
         case blocked(timeoutMilliseconds: Int64)
         /// Each piece of the client's batch is answered, or pending again.
         case roundEnded
-        /// Nil means all keys.
+        /// Keys whose cached values the tracking client must drop. Nil means all keys.
         case invalidated(keys: [[UInt8]]?)
     }
 

@@ -18,9 +18,10 @@ public final class RemoteSession {
         case blocked(untilMilliseconds: Int64)
         /// The replies to the first commands of the batch. The others run after `resume`.
         case progressed(output: [UInt8])
-        /// The output is nil if it needs too much memory. Call `RemoteBatch.update` too.
+        /// The batch has ended. `output` has its remaining replies, or is nil if they need too much memory. The loop
+        /// must also call `RemoteBatch.update`.
         case completed(RemoteBatch, output: [UInt8]?)
-        /// Nil means all keys.
+        /// Keys whose cached values the tracking client must drop. Nil means all keys.
         case invalidated(keys: [[UInt8]]?)
     }
 
@@ -49,7 +50,8 @@ public final class RemoteSession {
 
     public var isIdle: Bool { clients.values.allSatisfy { $0.batch == nil } }
     public var hasEvents: Bool { !events.isEmpty || destinations.contains { !$0.reports.isEmpty } }
-    /// `send` has to follow before the loop turns to another client, and at once if the batch is complete.
+    /// Whether a batch is being built. The loop must then call `send` before it turns to another client, and at once if
+    /// the batch is complete.
     public var isBatchOpen: Bool { open != nil }
     public var isBatchComplete: Bool { open?.batch.isComplete == true }
 
@@ -91,7 +93,8 @@ public final class RemoteSession {
         return true
     }
 
-    /// Opens a batch that runs a command in each keyspace, and leaves their replies in the session for its own run.
+    /// Opens a batch that runs a command in each of these strong keyspaces. Their replies are left in
+    /// `session.strong.gathered`, for when the command then runs on the CRDT keys.
     public func gather(
         _ command: Command.Reference, _ arguments: Arguments, in keyspaces: [Keyspace], from caller: Caller
     ) {
@@ -105,8 +108,8 @@ public final class RemoteSession {
         openBatch(for: .relay(node: peer), caller).appendRelayed(commands, to: peer)
     }
 
-    /// Call after a command that may have changed the client's tracking. With `replyStart`, this may open a batch
-    /// that holds the reply back until the other nodes report their writes.
+    /// Tells the destinations if the client's BCAST options have changed. With `replyStart`, the start of the command's
+    /// reply, this may open a batch that holds that reply back until the other nodes have confirmed the subscription.
     public func updateTracking(of caller: Caller, replyStart: ReplyWriter.Mark? = nil) {
         let broadcast = caller.session.pointee.tracking.flatMap {
             $0.mode == .broadcast ? BroadcastTracking(prefixes: $0.prefixes, skipsOwnWrites: $0.skipsOwnWrites) : nil
@@ -167,10 +170,11 @@ public final class RemoteSession {
     /// The command that the client is blocked in.
     public func blockingCommand(of id: UInt64) -> Transaction? { clients[id]?.batch?.blockingCommand }
 
-    /// The timeout of that command; 0 for none.
+    /// The timeout of the command in which the client is blocked; 0 for none.
     public func timeoutMilliseconds(of id: UInt64) -> Int64 { clients[id]?.batch?.timeoutMilliseconds ?? 0 }
 
-    /// If the destination has served the client meanwhile, it gets that reply instead.
+    /// Ends the wait of the client's blocking command or WAIT with `interruption`. If the destination has served the
+    /// command meanwhile, the client gets that reply instead.
     public func unblock(_ id: UInt64, _ interruption: RemoteClient.Interruption, now: Int64) {
         guard let client = clients[id], let batch = client.batch, batch.mayBlock else { return }
         if case .diversion = batch.interruption { batch.interruption = interruption }
@@ -179,8 +183,8 @@ public final class RemoteSession {
         if case .inRound(let destination) = client.stage { destination.cancelWait(of: client, now: now) }
     }
 
-    /// Sends the blocked commands of the moved databases to the source. Returns whether no other command for these
-    /// databases is under way in this cluster. Call again until then.
+    /// Redirects the blocked commands of the databases that `migration` diverts to the Redis server. Returns whether
+    /// all commands of this loop for these databases have left this cluster. Call again until then.
     public func divert(_ migration: MigrationView, now: Int64) -> Bool {
         var isDrained = true
         for (id, client) in clients.sorted(by: { $0.key < $1.key }) {
@@ -194,7 +198,8 @@ public final class RemoteSession {
         return isDrained
     }
 
-    /// The client has read the replies of `progressed`. Returns false if the rest of its batch must not run.
+    /// Continues the batch once the client has read the replies of `progressed`. Returns false if the batch was
+    /// revoked, so that its rest must not run.
     public func resume(_ id: UInt64, now: Int64) -> Bool {
         guard let client = clients[id], case .backpressured = client.stage else { return true }
         guard client.batch?.isRevoked != true else { return false }
@@ -202,8 +207,8 @@ public final class RemoteSession {
         return true
     }
 
-    /// Call when the client may have lost permissions. Its batch could otherwise keep them for as long as the client
-    /// reads no reply.
+    /// Keeps the rest of the client's batch from resuming. Call when the client may have lost permissions: its batch
+    /// could otherwise keep them for as long as the client reads no reply.
     public func revoke(_ id: UInt64) { clients[id]?.batch?.isRevoked = true }
 
     /// Call when this node closes the client's connection, for example because its user was deleted.

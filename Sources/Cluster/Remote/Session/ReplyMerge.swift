@@ -5,7 +5,8 @@ import A2NodeState
 
 public enum ReplyMerge: Equatable {
     case single
-    /// For each key, the reply whose next element is its value.
+    /// For commands such as MGET. For each key, `order` has the index of the reply whose next element is the key's
+    /// value.
     case values(order: [Int])
     case sum, allSucceed, anySucceeds, concatenation, anyKey
     /// DBSIZE. The home of the first partition wraps its count in an array to say that it has left the strong keys out.
@@ -42,7 +43,8 @@ public enum ReplyMerge: Equatable {
     private struct ValueReader {
         var rest: ByteView
 
-        /// Consumes a line.
+        /// Consumes a line, and returns the integer after its type character. Nil if the line has another type or no
+        /// valid integer.
         mutating func number(after type: Unicode.Scalar) -> Int? {
             guard let end = rest.firstIndex(of: 10), end >= 2 else { return nil }
             defer { rest = rest.dropFirst(end + 1) }
@@ -52,7 +54,7 @@ public enum ReplyMerge: Equatable {
             return number.magnitude < 1 << 48 ? Int(number) : nil
         }
 
-        /// The whole encoding of a string, an integer or a null.
+        /// Consumes a string, an integer or a null, and returns its whole encoding. Nil for anything else.
         mutating func element() -> ByteView? {
             let whole = rest
             if whole.count > 2, whole[0] == UInt8(ascii: "_") {
@@ -106,7 +108,7 @@ public enum ReplyMerge: Equatable {
         output.append("-ERR The node that holds this data sent an unexpected reply\r\n" as StaticString)
     }
 
-    /// False if a reply has another form than the command's.
+    /// Appends the merged reply to `output`. Returns false if a reply does not have the form that this merge expects.
     private func merge(_ replies: [ByteView], _ random: inout SeededRandom, into output: inout ByteBuffer) -> Bool {
         var readers = replies.map { ValueReader(rest: $0) }
         func numbers(after type: Unicode.Scalar) -> [Int]? {

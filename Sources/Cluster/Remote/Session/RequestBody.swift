@@ -11,7 +11,7 @@ import A2RESP
 /// For MONITOR: the commands that scripts have called.
 public typealias ScriptCalls = [(database: Int, words: [[UInt8]])]
 
-/// One command, or one transaction, of a request. It has one reply.
+/// The flags of an item, which is one command or one transaction of a request, and has one reply.
 struct ItemFlags: OptionSet, Sendable {
     let rawValue: UInt8
 
@@ -38,7 +38,7 @@ public struct BodyReader: ~Copyable {
 
     public init() {}
 
-    /// Offsets of arguments have 32 bits.
+    /// The maximum size of a body. It is limited because the offsets of arguments have 32 bits.
     public static let bytesMax = Int(Int32.max) - (16 << 20)
 
     deinit { noBlocks.deallocate() }
@@ -59,7 +59,8 @@ public struct BodyReader: ~Copyable {
         return Item(flags: flags, commandCount: flags.contains(.isTransaction) ? bytes.count() : 1)
     }
 
-    /// The row is nil for a command that this build does not know in that form.
+    /// Reads the next command, and calls `body` with its row of the command table and its arguments. The row is nil if
+    /// this build does not know the command, or does not accept that number of arguments.
     public mutating func withNextCommand(_ body: (Command.Reference?, Arguments) -> Void) {
         ranges.removeAll(keepingCapacity: ranges.capacity <= 4096)
         for _ in 0..<bytes.count() {

@@ -19,7 +19,8 @@ public struct SessionContext {
     public var address: [UInt8] = []
     /// See `UserRegistry.portableRules`. Empty for a user who may do everything.
     public var user: [UInt8] = []
-    /// The digits of the scripts that EVALSHA names, and their texts once the receiver has asked for them.
+    /// The hexadecimal SHA-1 hashes of the scripts that EVALSHA names. `scriptTexts` has their texts once the receiver
+    /// has asked for them.
     public var scriptHashes: [[UInt8]] = []
     public var scriptTexts: [[UInt8]] = []
     /// For FCALL: the writes to the stored libraries that the receiver must have applied.
@@ -75,14 +76,15 @@ public struct SessionContext {
 /// Gives the sessions of one receiving thread the state of the clients that they stand for.
 public final class SessionRestorer {
     private let node: Node
-    /// By their rules.
+    /// A cache of the users, keyed by their encoded ACL rules.
     private var users: [[UInt8]: User] = [:]
 
     private static let usersMax = 256
 
     public init(_ node: Node) { self.node = node }
 
-    /// False if this node cannot read the user's rules. No command may run then.
+    /// Applies `context` to the session and its reply writer. Returns false if this node cannot read the user's rules;
+    /// no command may run then.
     public func restore(
         _ context: SessionContext, to session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>
     ) -> Bool {

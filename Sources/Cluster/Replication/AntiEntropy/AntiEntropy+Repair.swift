@@ -16,7 +16,8 @@ private let cellsOfWholeKeyMax = 256
 /// The keys that this node and a peer have in some buckets of a partition.
 struct ComparedKeys {
     let buckets: Set<Int>
-    /// Looked up, never iterated.
+    /// This node's digests by key; `theirs` has the peer's. Both are only looked up, never iterated, so that hash order
+    /// has no effect.
     private(set) var own: [DatabaseKey: KeyDigest] = [:]
     private(set) var theirs: [DatabaseKey: UInt128] = [:]
     private(set) var differing: [DatabaseKey] = []
@@ -43,8 +44,8 @@ extension AntiEntropy {
         network.members.present.filter { $0.node != nodeID && network.holdings[$0.replica]?[partition].isHeld != false }
     }
 
-    /// The number of nodes that hold the partition. Nil if the keys of a skipped write are unknown, because a
-    /// majority may have applied it.
+    /// The number of nodes that hold the partition, which vote on keys that differ. Nil if this node has skipped a
+    /// quarantined write there whose keys are unknown: a majority may have applied it, so no vote may decide.
     func voterCount(of partition: Int) -> Int? {
         if node.quarantine.hasOpaqueWrite(in: partition) { return nil }
         return 1 + Set(otherHolders(of: partition).map(\.node)).count
@@ -147,7 +148,8 @@ extension AntiEntropy {
             partition, reader.view(reader.remaining), limit: network.latestFollowed(now)
         ) { place, own, theirs in
             guard let tie = CellTie(at: place, own: own, theirs: theirs, unixMilliseconds: expiry) else { return false }
-            // The peer's state may lack a write that has arrived here since the votes were compared.
+            // Take the peer's cell only if the votes decided for it, and the key has not been written here since the
+            // comparison began: the peer's state may lack such a write.
             if let comparison, comparison.lostKeys.contains(tie.key),
                 stored.pointee.writtenKeyHashes?.contains(comparison.buckets.hash(of: place.key)) == false
             {
@@ -161,14 +163,16 @@ extension AntiEntropy {
             network.counters.keysRepaired &+= UInt64(adopted)
             network.change(peer.replica) { $0.keysRepaired &+= UInt64(adopted) }
             if comparison != nil { for tie in ties { disputes.note(tie, with: peer.node, in: partition) } }
-            // Another comparison closes the disputes that are repaired now, and opens those that only the peer has seen.
+            // Queue another comparison if it would close disputes that are repaired now, or open some that only the
+            // peer has seen.
             let isDue =
                 adopted > 0 && !disputes.keys(in: partition).isEmpty
                 || link.isUpstream && ties.contains { disputes.wouldOpen($0.key, in: partition) }
             if isDue, let downstream = network.downstream(from: peer.replica) {
                 comparisons.enqueue(partition, link: downstream.number, isPaced: false)
             }
-        // The next comparison finds them again.
+        // The states have stamps too far ahead of this node's clock. Skip them; the next comparison finds these keys
+        // again.
         case .ahead: network.counters.framesAhead &+= 1
         case .malformed, .unknownVersion: network.fail(link, "malformed key states")
         }

@@ -20,11 +20,13 @@ import A2NodeState
 import A2PeerWire
 
 extension Int64 {
-    /// Both sides exclude keys about to expire. Rounded to whole minutes, so that sums can be cached for a while.
+    /// This Unix time in milliseconds, rounded up to a whole minute between one and two minutes later. Both sides of a
+    /// comparison exclude the keys that expire by then; the rounding lets sums be cached for a while.
     var nearFutureMinute: Int64 { (self / 60_000 + 2) * 60_000 }
 }
 
-/// The version vectors of a partition that was written this recently will hardly be equal, so it gets no total.
+/// A round sends no total for a partition that was written this recently, because the two nodes' version vectors would
+/// hardly be equal.
 private let busyMilliseconds: Int64 = 500
 
 /// The sums of the partitions that one turn has surveyed, grouped into messages.
@@ -50,7 +52,8 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     var surveys = SurveyScheduler()
     var comparisons = KeyComparisons()
     var disputes = Disputes()
-    /// By link number: when the next round is due, and whether the last is paced. Looked up, never iterated.
+    /// By link number: when the next round is due, and whether the last one is paced, that is, limited to a small share
+    /// of CPU time. Looked up, never iterated.
     private var rounds: [Int: (dueMilliseconds: Int64, isPaced: Bool)] = [:]
 
     /// The partitions that had a quarantined write at startup. A node can get such a partition in the state of a peer
@@ -71,8 +74,9 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
 
     private var settleMilliseconds: Int64 { replicator.stability.settleCut.unixMilliseconds }
 
-    /// Only confirmed holders compare a partition. A leaving one must pass nothing on, and one that has skipped a write
-    /// must not copy it back.
+    /// Whether this node takes part in comparisons of the partition. It must be a confirmed holder, because a leaving
+    /// one must pass nothing on. The partition must not be parked, nor await the repair of a skipped write, which must
+    /// not be copied back.
     func compares(_ partition: Int) -> Bool {
         network.holdings.own.confirmed.contains(partition) && !node.parked.contains(partition)
             && !node.quarantine.repairs.contains { $0.partition == partition }
@@ -128,7 +132,8 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
 
     func nextTickMilliseconds(_ now: Moment) -> Int64 { surveys.nextMilliseconds(now) ?? .max }
 
-    /// A2.SYNC starts a comparison that is not paced.
+    /// Starts a round of anti-entropy by asking the peer for the digests of all partitions. `isPaced` limits the
+    /// round's CPU time; it is false for A2.SYNC.
     func startComparison(_ link: PeerLink, isPaced: Bool, _ now: Moment) {
         rounds[link.number] = (now.monotonicMilliseconds + settings.timing.antiEntropyMilliseconds, isPaced)
         network.counters.digestRounds &+= 1
@@ -223,12 +228,14 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// The settle cut may have passed the expiry during the survey, and expired keys are gone then.
+    /// Whether the survey's result is still usable: this node still compares the partition, and the settle cut has not
+    /// reached the job's expiry cutoff, after which expired keys may be gone.
     private func isCurrent(_ job: SurveyScheduler.Job) -> Bool {
         compares(job.partition) && settleMilliseconds < job.expiryUnixMilliseconds
     }
 
-    /// The survey may have been aborted.
+    /// Uses an ended survey for its purpose: answers the peer, or compares it with the peer's digests. The survey may
+    /// have been aborted instead of finished.
     private func conclude(_ job: SurveyScheduler.Job, _ now: Moment) {
         guard let link = network.link(job.link) else { return }
         switch job.purpose {

@@ -12,15 +12,16 @@ struct Disputes {
     struct Vote {
         let node: UInt8
         let incarnation: UInt128
-        /// Nil if the node lacks the key.
+        /// The fingerprint of the voting node's copy; nil if that node lacks the key.
         let fingerprint: UInt128?
-        /// A cell of the node that has the same stamp here, but another value.
+        /// A cell that has the same stamp on the voting node and on this one, but different values; nil if none is
+        /// known.
         var tie: CellTie?
     }
 
     private struct Dispute {
         let key: DatabaseKey
-        /// This node's copy, with which all votes were compared.
+        /// This node's copy, with which all votes were compared; nil if this node lacks the key.
         let own: KeyDigest?
         /// The incarnations of the other holders when the difference was found. A later holder has copied one of the disputed
         /// values, so its vote proves nothing.
@@ -56,7 +57,8 @@ struct Disputes {
         byPartition[partition].count < Self.perPartitionMax && !byPartition[partition].contains { $0.key == key }
     }
 
-    /// Returns whether the vote shows a difference that was not known.
+    /// Records a peer's vote on a key, and opens a dispute if it differs from `own`, this node's copy. `voters` are the
+    /// incarnations of the other holders. Returns whether the vote shows a difference that was not known.
     mutating func note(_ vote: Vote, on key: DatabaseKey, own: KeyDigest?, voters: [UInt128], in partition: Int) -> Bool
     {
         let dissents = vote.fingerprint != own?.fingerprint
@@ -117,7 +119,8 @@ struct Disputes {
         }.map(\.key)
     }
 
-    /// The keys that only the operator can decide.
+    /// Reports the disputes in which no other copy has a majority, and which therefore need the operator. `holderCount`
+    /// gives a partition's number of holders, or nil while no majority may decide.
     func report(among partitions: PartitionSet, holderCount: (_ partition: Int) -> Int?) -> DisputeReport {
         var report = DisputeReport()
         for partition in byPartition.indices where !byPartition[partition].isEmpty && partitions.contains(partition) {

@@ -17,7 +17,8 @@ struct KeyComparisons {
         var deadlineMilliseconds: Int64
         /// The requests whose answers have not been compared. `isAnswered` keeps a peer from causing a second survey.
         var questions: [(request: UInt64, level: DigestRequest.Level, isAnswered: Bool)] = []
-        /// The keys in which the peer's copy wins a tie, and the messages with its states that are still to come.
+        /// The keys in which the peer's copy wins a tie. `awaitedStateCount` is the number of messages with the peer's
+        /// key states that are still to come.
         var lostKeys: Set<DatabaseKey> = []
         var awaitedStateCount = 0
 
@@ -25,7 +26,7 @@ struct KeyComparisons {
     }
 
     private struct History {
-        /// The time of the last comparison, or else of the first round.
+        /// When the partition was last compared. If it never was (`isCompared` is false), when its first round began.
         var milliseconds: Int64
         var isCompared: Bool
     }
@@ -108,7 +109,7 @@ struct KeyComparisons {
         histories[partition] = History(milliseconds: now.monotonicMilliseconds, isCompared: true)
     }
 
-    /// Call when a partition may have lost its other holders.
+    /// Forgets when each partition was last compared. Call when a partition may have lost its other holders.
     mutating func forgetAges() { histories = histories.map { _ in nil } }
 
     func oldestAge(among partitions: PartitionSet, _ now: Moment) -> (milliseconds: Int64, areAllCompared: Bool) {

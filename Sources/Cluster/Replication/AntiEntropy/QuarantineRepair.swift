@@ -86,7 +86,8 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// Returns whether the node has caught up since it has skipped these writes.
+    /// Makes the node catch up with its peers again if a skipped write or a link is new since the last call. Returns
+    /// whether it has caught up, or has no need to, so that it may repair `writes`.
     private func catchUp(before writes: Set<Culprit>) -> Bool {
         if writes.isEmpty || network.members.present.allSatisfy({ $0.node == nodeID }) { return true }
         let links = Set(network.downstreams.map(\.number))

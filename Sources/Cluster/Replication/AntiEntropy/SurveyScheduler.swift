@@ -9,7 +9,7 @@ import A2Membership
 import A2PeerWire
 
 struct SurveyScheduler {
-    /// The use of the finished survey.
+    /// The action that follows when a survey has finished.
     enum Purpose {
         /// The next partition of the link's `Round`.
         case round
@@ -48,7 +48,7 @@ struct SurveyScheduler {
     private var lastRequest: UInt64 = 0
     private var current: Job?
     private var jobs: ArraySlice<Job> = []
-    /// Jobs that wait until their partition has these writes.
+    /// Jobs that wait until their partition's version vector covers `versions`, but no longer than `untilMilliseconds`.
     private var waiting: [(job: Job, versions: VersionVector, untilMilliseconds: Int64)] = []
     private var rounds: [Round] = []
     /// Steps that paced rounds may still take; negative while they pause.
@@ -113,7 +113,8 @@ struct SurveyScheduler {
 
     mutating func resume(_ job: Job) { current = job }
 
-    /// A round that may survey its `nextPartition` now. The rounds of several links take turns.
+    /// Returns a round that may survey its `nextPartition` now, and queues the rest of it; nil if none may. The rounds
+    /// of several links take turns.
     mutating func takeRoundStep() -> Round? {
         guard let index = rounds.firstIndex(where: { !$0.isPaced || creditSteps > 0 }) else { return nil }
         let round = rounds.remove(at: index)
@@ -132,7 +133,7 @@ struct SurveyScheduler {
 
     private static let pauseMillisecondsMax = 600_000
 
-    /// When there is work again; nil for never.
+    /// The monotonic time at which there is work again; nil if no job or round is pending.
     func nextMilliseconds(_ now: Moment) -> Int64? {
         if current != nil || !jobs.isEmpty || rounds.contains(where: { !$0.isPaced }) {
             return now.monotonicMilliseconds

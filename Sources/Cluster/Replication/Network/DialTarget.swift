@@ -24,12 +24,12 @@ struct DialTarget {
     }
 
     let address: PeerAddress
-    /// From the configuration.
+    /// The address comes from the configuration, and was not learned from a member.
     let isSeed: Bool
     var state = State.waiting
     var nextDialMilliseconds: Int64 = 0
     var backoff: Backoff
-    /// The node that answered there.
+    /// The node that last answered at this address; nil if none has.
     var peer: PeerIdentity?
     var finding = Finding.nothingWrong
     /// Selects the secret to prove, among those that this node accepts. During a rotation the peer may know only one.

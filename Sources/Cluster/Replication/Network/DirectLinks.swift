@@ -14,18 +14,19 @@ import A2PeerWire
 public enum DirectLinkNotice: Equatable, Sendable {
     case wanted(LinkPurpose)
     case closed(link: Int)
-    /// While true, this node may not leave the cluster.
+    /// Whether this node votes in a strong keyspace. While it does, it may not leave the cluster.
     case holdsVotes(Bool)
 }
 
 /// The nodes with which direct links may exist.
 public struct DirectPeers: Equatable, Sendable {
     public var members: [ClusterMember] = []
-    /// The settings of A2.LINK.
+    /// The nodes whose direct path A2.LINK has set down. `blocked` are those that no tunnel may reach either.
     public var down: [UInt8] = []
     public var blocked: [UInt8] = []
     public var delayMilliseconds: [UInt8: Int] = [:]
-    /// By node, the member through which this node dials it.
+    /// By node id, the member through which this node tunnels its links to that node. A node that is dialled directly
+    /// has no entry.
     public var helpers: [UInt8: UInt8] = [:]
     /// The numbers of the links whose key, secret or process is no longer accepted.
     public var revokedLinks: Set<Int> = []
@@ -43,9 +44,9 @@ public struct OpenedDirectLink: Sendable {
     public let purpose: LinkPurpose
     public let isDialler: Bool
     public let helper: UInt8?
-    /// Nil without a secret, and over TLS.
+    /// Protects the link's further bytes. Nil if the cluster has no secret, or if TLS protects the link.
     public let seal: LinkSeal?
-    /// To be sent as they are, before anything else.
+    /// Bytes that the new owner of the link must send unchanged, before anything else.
     public let unsent: [UInt8]
 }
 
@@ -77,9 +78,9 @@ struct DirectLinks {
 
     private var wanted: [LinkPurpose] = []
     private(set) var holdsVotes = false
-    /// By node.
+    /// By node id, the state of dialling that node for each wanted purpose.
     private var dials = [[Dial]](repeating: [], count: 256)
-    /// By link.
+    /// By link number, the target for which this node has dialled the link.
     private(set) var dialled: [Int: Target] = [:]
     /// By link number, the credentials of the links that were handed to another thread.
     var credentials: [Int: LinkCredentials] = [:]
@@ -132,7 +133,8 @@ struct DirectLinks {
         dials[node][index].stage = .due(milliseconds: now.monotonicMilliseconds + delay)
     }
 
-    /// The links to dial now, and when the next one is due.
+    /// Marks the direct links to `peer` that are due as opening, and returns them with the time at which the next one
+    /// is due (`.max` if none is waiting).
     mutating func takeDue(to peer: UInt8, from own: UInt8, _ now: Moment) -> (due: [Target], nextMilliseconds: Int64) {
         let node = Int(peer)
         for purpose in wanted.dropFirst(dials[node].count) { dials[node].append(Dial(purpose: purpose)) }
@@ -150,7 +152,8 @@ struct DirectLinks {
         return (due, next)
     }
 
-    /// Returns whether the members have to be announced again.
+    /// Returns whether `DirectPeers` has to be announced again: the arguments differ from those of the last call, or
+    /// `notePolicyChange` was called since.
     mutating func noteState(tableVersion: UInt64, node: UInt8, isStaying: Bool) -> Bool {
         defer { announced = (tableVersion, node, isStaying) }
         return announced.map { $0 != (tableVersion, node, isStaying) } ?? true
@@ -176,7 +179,8 @@ struct DirectLinks {
 extension PeerNetwork {
     public func take(_ notice: DirectLinkNotice, _ now: Moment) { directLinks.take(notice, &random, now) }
 
-    /// Returns when the next dial is due.
+    /// Announces changes of `DirectPeers`, and dials the direct links that are due. Returns the monotonic time of the
+    /// next dial.
     func maintainDirectLinks(_ now: Moment) -> Int64 {
         if directLinks.noteState(tableVersion: members.version, node: nodeID, isStaying: membership.isStaying) {
             actions.append(.direct(.peers(directPeers)))
@@ -233,7 +237,8 @@ extension PeerNetwork {
         link.send(.direct(greeting))
     }
 
-    /// Both ends must be members that have an ordinary link, whose handshake has checked everything else.
+    /// Handles the greeting that opens a direct link or a tunnel. It is accepted only from a process that already has
+    /// an ordinary link with this node, because that link's handshake has checked everything else.
     func receive(_ greeting: DirectGreeting, _ link: PeerLink) {
         let dialled = directLinks.dialled[link.number]
         let target = DirectLinks.Target(node: greeting.sender, purpose: greeting.purpose)

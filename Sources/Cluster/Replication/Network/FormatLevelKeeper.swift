@@ -38,7 +38,8 @@ final class FormatLevelKeeper: PeerProtocol {
 
     func tick(_ now: Moment) { review() }
 
-    /// A2.UPGRADE. The command has checked the members already, but by a report that may be out of date.
+    /// Raises the cluster's format level for A2.UPGRADE, if every member reads it. The command has checked that
+    /// already, but by a report that may be out of date.
     func raise(to level: FormatLevel) {
         guard network.formation.isMember, level > network.format.level else { return }
         review()

@@ -9,7 +9,7 @@ final class IncomingState {
     private var unspooled = ByteBuffer()
     private var spool: Spool?
     private var spooledBytes = 0
-    /// After a failure of the file, the rest stays in memory.
+    /// False once writing the temporary file has failed. The remaining pieces then stay in memory.
     private var maySpool = true
 
     func append(_ piece: ByteView, on node: Node) {
@@ -25,7 +25,7 @@ final class IncomingState {
         unspooled.shrink(to: 1 << 20)
     }
 
-    /// Nil if the file cannot be read.
+    /// Returns the whole state; nil if the temporary file cannot be read.
     func finish() -> LargeBody? {
         guard spooledBytes > 0 else { return LargeBody(exchange(&unspooled, with: ByteBuffer())) }
         guard let mapped = spool?.map() else { return nil }

@@ -14,7 +14,7 @@ struct RemovalNotice {
 /// This node's latest write in each partition, and a backlog position after all of them.
 struct LastWrites {
     let stamps: [Stamp]
-    /// By partition, the writes of all authors. This node may have the only copy of some.
+    /// By partition, the version vector over all authors. This node may have the only copy of some of those writes.
     let versions: [VersionVector]
     let endPosition: UInt64
 }
@@ -24,13 +24,14 @@ struct MembershipState {
         case member
         /// The node has stated the weight 0, and leaves once it has dropped its partitions.
         case draining
-        /// Peers still lack some of this node's writes. The fence is the first one after its last write.
+        /// Peers still lack some of this node's writes. `fence` is this node's first fence after its last write. Both
+        /// values are nil until they are determined.
         case leaving(fence: Stamp?, LastWrites?)
         case out
     }
 
     private var phase = Phase.member
-    /// At most one per member.
+    /// The notices that this node has been removed, at most one from each member.
     private(set) var removalNotices: [RemovalNotice] = []
     var isDraining: Bool { if case .draining = phase { true } else { false } }
     var isLeaving: Bool { if case .leaving = phase { true } else { false } }

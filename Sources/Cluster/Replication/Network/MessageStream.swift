@@ -58,7 +58,8 @@ public struct MessageReceiver: ~Copyable {
     private var head: (message: DirectMessage, tailBytes: Int)?
     private var tail: [UInt8] = []
 
-    /// Above this the array grows as the pieces arrive, so that a false length reserves little.
+    /// The most memory that is reserved for an announced tail. A longer tail grows as its pieces arrive, so that a
+    /// false length cannot reserve more.
     private static let reservedBytesMax = 1 << 30
     private static let envelopeBytesMax = 64 << 20
 

@@ -9,7 +9,8 @@ public enum PeerAction: Sendable {
     /// The network has forgotten this link, whose connection is now a tunnel to another member. The host treats it as a
     /// new connection, and answers with `dialled` for the same link, or with `closed`.
     case enterTunnel(link: Int, target: Int)
-    /// The network has forgotten this link. The host sends `unsent`, and connects it with the other end.
+    /// The network has forgotten this link, which becomes one half of a tunnel between the two nodes in `between`. The
+    /// host sends `unsent` on it, and then connects it with `to`.
     case serveTunnel(link: Int, unsent: [UInt8], to: TunnelEnd, between: [UInt8])
     /// Close after flushing `output`, within a second. The host answers with `closed`.
     case close(link: Int)
@@ -21,8 +22,8 @@ public enum PeerAction: Sendable {
     case writeFormatLevel(FormatLevel)
     /// Persist the member table.
     case keepMembers([MemberEntry])
-    /// Persist these with the next write; the replicator does not wait for it. `onceSynced`: they are valid only once
-    /// the whole log is durable, at a clean shutdown.
+    /// Persist these points with the host's next write of the node's state; the replicator does not wait for it. With
+    /// `onceSynced`, as at a clean shutdown, they are valid only once the whole log is durable.
     case noteResumePoints([HandshakeFacts.ResumePoint], onceSynced: Bool)
     /// Persist this before anything more is sent.
     case keepCluster(KeptCluster)
@@ -30,14 +31,15 @@ public enum PeerAction: Sendable {
     /// is unused.
     case keepReplica(PeerIdentity, isUnsure: Bool)
     case keepRuns(KeptRuns)
-    /// Persist these with the next write.
+    /// Persist these runs with the host's next write of the node's state, instead of at once.
     case noteRuns(KeptRuns)
     /// Persist that the directory no longer counts as a copy: every write under its replica ids is in it, or known to
     /// be lost.
     case keepHome
     /// Sync the log because frames are waiting for it, under any fsync policy.
     case syncLog
-    /// While true, set `LogBuffer.syncsBeforeSending`, so that a crash costs the node neither its replica id nor its votes.
+    /// Whether some member lacks a link with this node. While one does, the host sets `LogBuffer.syncsBeforeSending`,
+    /// so that a crash costs the node neither its replica id nor its votes.
     case noteMemberAway(Bool)
     /// Note that all quota meters have been booked, so the log has them if it is closed cleanly.
     case noteMetersBooked
@@ -48,7 +50,7 @@ public enum PeerAction: Sendable {
 }
 
 public enum TunnelEnd: Sendable {
-    /// The host dials it, and copies bytes between the two connections.
+    /// The host dials this address, and copies bytes between the two connections.
     case address(PeerAddress)
     /// The host copies bytes between the connection and this link, which the network has forgotten.
     case link(Int)

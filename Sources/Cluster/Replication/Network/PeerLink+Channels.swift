@@ -25,7 +25,8 @@ final class ChannelBuffer {
     let arriving: UnsafeMutablePointer<ByteBuffer>
     /// How much of the channel has been sent since the link began.
     private(set) var sentEnd: UInt64 = 0
-    /// The waiting messages reveal writes before this position of the local backlog.
+    /// The waiting messages reveal writes up to this position of the local backlog, so they are not sent until
+    /// `tellableEnd` has reached it.
     var tellsUpTo: UInt64 = 0
 
     private static let bytesKept = 64 * 1024
@@ -80,8 +81,8 @@ extension PeerLink {
         if !message.kind.passesChannels { keepInOrder(from: mark) }
     }
 
-    /// Moves the message at `mark`, the last in the output, to the stream channel if it is large, must wait, or must
-    /// not overtake a waiting message.
+    /// Moves the message at `mark`, the last in the output, to the stream channel if it is large, if `hasToWait` is
+    /// set, or if it would overtake a message that waits there.
     func keepInOrder(from mark: Int, hasToWait: Bool = false) {
         let isLarge = output.pointee.count - mark > MessageEnvelope.wholeBytesMax
         guard isLarge || hasToWait || !stream.isEmpty else { return }
@@ -89,8 +90,8 @@ extension PeerLink {
         output.pointee.truncate(to: mark)
     }
 
-    /// Moves the next piece of a channel to the output, and returns whether there was one. Peers may learn of the
-    /// backlog only up to `tellableEnd`.
+    /// Moves the next piece of a channel to the output, and returns whether it did. Nothing moves while the channel's
+    /// messages reveal writes beyond `tellableEnd`, the backlog position up to which peers may learn of writes.
     func sendPiece(of channel: LinkChannel, tellableEnd: UInt64) -> Bool {
         let buffer = self.channel(channel)
         if buffer.isEmpty || buffer.tellsUpTo > tellableEnd { return false }

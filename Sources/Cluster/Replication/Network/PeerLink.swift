@@ -11,7 +11,8 @@ final class PeerLink {
     let number: Int
     /// This node dialled, so its frames are sent on this link.
     let isUpstream: Bool
-    /// The dial target this came from.
+    /// The index of the `DialTarget` for which this node opened the link. Nil for an accepted link, a direct link or a
+    /// standby.
     let target: Int?
     /// Messages to be sent.
     let output: UnsafeMutablePointer<ByteBuffer>
@@ -33,21 +34,21 @@ final class PeerLink {
     let place: String
 
     var handshake: Handshake
-    /// Set when the handshake has succeeded.
+    /// The node at the other end; nil until the handshake has succeeded.
     var peer: PeerIdentity? { didSet { peerReplica = peer?.replica } }
     /// The replica of `peer`, cached because every frame is checked against it and reading `peer` copies the whole
     /// identity.
     private(set) var peerReplica: Replica?
     /// The peer's latest statement of its runs. Nil if the peer runs release 0.11.
     var runs: RunStatement?
-    /// By the id of another run that has appeared on the peer's directory: whether the peer has answered a probe since
-    /// then.
+    /// The probes sent on this link because another run has appeared on the peer's directory. Maps that run's id to
+    /// whether this link's peer has answered, which proves that both runs are alive.
     var probedRuns: [UInt64: Bool] = [:]
     /// On a link that this node has dialled itself, the IP address and port at which the other end has answered.
     var socketAddress: PeerAddress?
     /// The highest version of the peer protocol that both ends speak, once the handshake has succeeded.
     var protocolVersion: UInt8 = 0
-    /// The member through which the connection is tunnelled.
+    /// The node id of the member through which the connection is tunnelled; nil for a direct path.
     var helper: UInt8?
     /// Set while the connection ends at a helper, which has not agreed to the tunnel yet.
     var tunnelRequest: Tunnels.Request?
@@ -60,7 +61,7 @@ final class PeerLink {
     var relayOutbox = RelayOutbox()
     let relayInbox = RelayInbox()
     var isClosing = false
-    /// This node has sent its introduction; the other end has sent one.
+    /// This node has sent its introduction. `isIntroduced` says that the other end has sent its own.
     var hasIntroduced = false
     var isIntroduced = false
     /// The monotonic time of the other end's last sign of life: sending data or draining blocked output.
@@ -69,19 +70,19 @@ final class PeerLink {
     var wasPausedForLog = false
     /// The decompressed size of the messages in the last delivery.
     var expandedBytes = 0
-    /// Whether the current delivery has decompressed enough and must stop. The host checks only between deliveries
-    /// whether the log is behind. One read can expand to more than the backlog holds, and the peer thread would then
-    /// wait for a full disk with a partition locked.
+    /// Whether the current delivery (one call of `PeerNetwork.receive`) has decompressed enough and must stop. The host
+    /// checks only between deliveries whether the log is behind. One read can expand to more than the backlog holds,
+    /// and the peer thread would then wait for a full disk with a partition locked.
     var hasExpandedEnough: Bool { expandedBytes >= workLimit(1 << 20, small: 16 << 10) }
     /// The version of the member table last sent to the peer.
     private var tableTold: UInt64 = 0
-    /// The rows of a table whose last message has not arrived.
+    /// The rows received so far of a member table that is sent in several messages.
     var arrivingMembers: [MemberEntry] = []
     /// The connection did not take all of the output when it was last tried.
     var waitsForRoom = false
     /// When the connection last failed to take all of the output.
     var congestedMilliseconds = Int64.min
-    /// A member has notified the peer of its removal.
+    /// The peer's last heartbeat said that some member has notified it of its removal.
     var isShutOut = false
 
     /// The state of the replication stream, which the `Replicator` owns. It is stored here because each frame uses it.

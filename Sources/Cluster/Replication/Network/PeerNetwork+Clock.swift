@@ -13,7 +13,8 @@ extension PeerNetwork {
         clockGuard?.isTooFarAhead(stamp, now) ?? false
     }
 
-    /// The latest stamp that a state may hold to be joined now.
+    /// The latest stamp that a peer's state may contain and still be joined now. Later stamps are too far ahead of this
+    /// node's clock.
     func latestFollowed(_ now: Moment) -> Stamp { clockGuard?.latestFollowed(now) ?? .distantFuture }
 
     /// Sanitizes a message whose stamps reach up to `latest`. Fences and cuts beyond the limit are not trusted, nor is
@@ -65,7 +66,8 @@ struct HeartbeatDelay {
     /// A clock that is being slewed loses up to one part in this many.
     private static let slewDivisor: Int64 = 60
 
-    /// Returns the delay beyond that of the fastest heartbeat.
+    /// Records a heartbeat that was sent at the peer's `unixMilliseconds`. Returns how many milliseconds longer it took
+    /// than the fastest heartbeat.
     mutating func note(unixMilliseconds: Int64, _ now: Moment) -> Int64 {
         let sent = min(max(unixMilliseconds, 0), 1 << 44)
         if let last, sent >= last.sentUnixMilliseconds {

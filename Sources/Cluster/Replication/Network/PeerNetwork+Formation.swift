@@ -32,7 +32,8 @@ extension PeerNetwork {
         }
     }
 
-    /// The node has founded or joined a cluster, under its present name.
+    /// Records this node in the member table, persists the membership and tells the protocols. Call when the node has
+    /// founded or joined a cluster, and has its replica id.
     func enterCluster(_ now: Moment) {
         admitThisNode()
         notify(.membersChanged)
@@ -91,8 +92,9 @@ extension PeerNetwork {
         var own = Introduction(
             identity, phase, clusterID: formation.clusterID, ticket: formation.ticket, nodeID: nodeID)
         own.holders = nodeIDs.holders(members)
-        // A joiner cannot ask a member that nobody can dial, so it only learns that the id is taken. Any joiner that
-        // does reach that member has to ask this node too, or the helper, so two joiners still meet at one member.
+        // A joiner cannot ask a member that is reached only through a tunnel, so report that member's id merely as
+        // taken. A joiner that does reach that member has to ask this node or the tunnel's helper too, so two joiners
+        // still ask one member in common.
         for (index, holder) in own.holders.enumerated()
         where holder.address != nil && upstreams.contains(where: { $0.peer?.node == holder.nodeID && $0.helper != nil })
         {
@@ -101,7 +103,8 @@ extension PeerNetwork {
         return own
     }
 
-    /// `name` is that of the other end, if it has sent one.
+    /// Sends this node's introduction, once per link. `name` is the other end's name, if it has sent one; a retired
+    /// name is told that it is excluded.
     func introduce(_ link: PeerLink, to name: String? = nil) {
         guard !exchange(&link.hasIntroduced, with: true) else { return }
         var own = introduction(to: link.target.map { targets[$0].address })
@@ -143,7 +146,7 @@ extension PeerNetwork {
             _ = formation.noteDialler(theirs)
             return
         }
-        // A late answer to a poll from the waiting phase.
+        // Ignore an introduction from this node's own cluster: it is a late answer to a poll from the waiting phase.
         if isOurs, theirs.phase != .refused { return }
         if let target = link.target {
             targets[target].finding = theirs.phase.admitsJoiners ? .otherCluster : .noMember

@@ -55,7 +55,8 @@ extension PeerNetwork {
         if let hello = link.handshake.start() { link.send(hello) }
     }
 
-    /// Nil where the cluster has no secret.
+    /// Creates the authentication layer for a new link; nil if the cluster has no secret. `secretChoice` selects which
+    /// of the accepted secrets to prove.
     func sealedConnection(_ role: HandshakeRole, _ place: LinkPlace, secretChoice: Int = 0) -> SealedConnection? {
         if settings.trust.secretKeys.isEmpty { return nil }
         // A waiting node needs the promise of members that have joined since its invitation, whose keys it learns only
@@ -188,7 +189,8 @@ extension PeerNetwork {
         }
     }
 
-    /// Returns whether the handshake may take the message.
+    /// Checks the peer's runs for a clone or a rollback before a handshake message is handled. Returns false, having
+    /// refused the peer and closed the link, if the handshake must not go on.
     private func checkRuns(before message: LinkMessage, _ link: PeerLink, _ now: Moment) -> Bool {
         let peer: PeerIdentity? =
             switch message {
@@ -217,7 +219,8 @@ extension PeerNetwork {
         close(link)
     }
 
-    /// A refusal before authentication only causes a later redial.
+    /// Logs a refused handshake and schedules the next dial. `isTheirs` means that the other end refused, and
+    /// `isProved` that it had authenticated. A refusal before authentication only causes a later redial.
     func noteRefusal(
         _ refusal: Refusal, isTheirs: Bool, isProved: Bool, _ link: PeerLink, _ now: Moment
     ) {

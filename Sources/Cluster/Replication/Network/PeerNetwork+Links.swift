@@ -38,7 +38,7 @@ extension PeerNetwork {
     func isWorthDialling(_ target: DialTarget) -> Bool {
         if isGone, !formation.isDeparted { return false }
         guard let identity = target.peer else { return target.isSeed || !isDeserted(target) }
-        // Another address of a peer that is already connected.
+        // Do not dial a second address of a peer to which this node already has a direct link.
         if let peer = peer(identity.replica), peer.identity.node == identity.node, peer.upstream != nil,
             tunnels.helpers[identity.node] == nil
         {
@@ -68,7 +68,8 @@ extension PeerNetwork {
     func dialAtOnce(_ identity: PeerIdentity, _ now: Moment) {
         for index in targets.indices
         where targets[index].replica == identity.replica || targets[index].address == identity.address {
-            // Otherwise the target would count as a second address of the node that had it before, and not be dialled.
+            // Record the address's new node. Otherwise the target would count as a second address of its former node,
+            // and not be dialled.
             if let former = targets[index].peer, former.node != identity.node, targets[index].state == .waiting {
                 targets[index].peer = identity
             }
@@ -77,10 +78,11 @@ extension PeerNetwork {
         }
     }
 
-    /// The member at this address has departed, and none has replaced it. A node's new replica id is a replacement.
+    /// Whether the address is no longer worth dialling: no present member has it, and it is not a seed that has yet to
+    /// appear in the member table. A node that continues under a new replica id keeps its address in use.
     func isDeserted(_ target: DialTarget) -> Bool {
         if members.present.contains(where: { $0.address == target.address }) { return false }
-        // The first member table has not come yet.
+        // Keep the addresses that are being polled until the first member table has arrived.
         if !formation.isMember, !hasEverMet, formation.addresses.contains(target.address) { return false }
         return !target.isSeed || members.entries.contains { $0.address == target.address }
     }
@@ -111,7 +113,7 @@ extension PeerNetwork {
         log(.warning, text)
     }
 
-    /// `socket` is the other end of the connection, "ip:port".
+    /// Call when a dial for `target` has connected. `socket` is the other end of the connection, "ip:port".
     public func dialled(target: Int, link number: Int, socket: String = "", _ now: Moment) {
         setClock(now)
         let helper = tunnels.agreed.removeValue(forKey: number)?.helper
@@ -150,7 +152,8 @@ extension PeerNetwork {
         links.insert(link, at: links.lastIndex { $0.number < link.number }.map { $0 + 1 } ?? 0)
     }
 
-    /// `socket` is this end of the connection, "ip:port".
+    /// Call for an incoming connection. `from` is the other end's address, for the log; `socket` is this end,
+    /// "ip:port".
     public func accepted(link number: Int, from: String, socket: String = "", _ now: Moment) {
         setClock(now)
         let sealed = sealedConnection(.acceptor, LinkPlace(name: settings.advertise.description, socket: socket))
@@ -192,7 +195,8 @@ extension PeerNetwork {
         }
     }
 
-    /// Runs when a link is given up, and again when its connection is gone.
+    /// Removes the link from its peer's record and raises `linkClosed`. Runs when this node closes the link, and again
+    /// when its connection is gone.
     private func forget(_ link: PeerLink) {
         var wasCurrent = false
         if let identity = link.peer {
@@ -215,7 +219,7 @@ extension PeerNetwork {
         forget(link)
     }
 
-    /// Forgets a link whose connection lives on.
+    /// Removes a link without closing its connection, which continues as a tunnel or a direct link.
     func detach(_ link: PeerLink) {
         link.isClosing = true
         links.removeAll { $0 === link }
@@ -281,13 +285,14 @@ extension PeerNetwork {
         link.waitsForRoom = link.unsentByteCount > 0
     }
 
-    /// The host does not read a link for now, because the log is behind.
+    /// Call when the host skips reading this link because this node's log is behind.
     public func notePausedForLog(link number: Int) { link(number)?.wasPausedForLog = true }
 
     /// The size of the unsent answers to the peer's requests. While it is too large, the link is not read.
     public func waitingByteCount(link number: Int) -> Int { link(number)?.waitingByteCount ?? 0 }
 
-    /// Whether `receive` has left whole messages. The host calls it again before it reads more.
+    /// Whether `receive` stopped early because it had decompressed enough, so that whole messages may be left. The host
+    /// must then call `receive` again before it reads more.
     public func hasWaitingInput(link number: Int) -> Bool {
         link(number).map { !$0.isClosing && $0.hasExpandedEnough } ?? false
     }

@@ -73,7 +73,7 @@ extension PeerNetwork {
 
     func broadcastMembers() {
         notify(.statusChanged)
-        // `FormatLevelKeeper` is about to close the links whose peers cannot read a new level.
+        // Skip the links whose peers cannot read the table's format level. `FormatLevelKeeper` is about to close them.
         let isMixed = links.contains { $0.isEstablished && $0.protocolVersion < spokenProtocols.upperBound }
         let needed = isMixed ? members.entries.formatLevel.peerProtocol : 0
         for link in links where link.isEstablished && link.protocolVersion >= needed { link.sendChanges(members) }
@@ -107,7 +107,8 @@ extension PeerNetwork {
         notify(.membersDeparted(Set(departed).sorted().filter { noteDeparture($0, now) }))
     }
 
-    /// Returns whether every incarnation of the replica has departed.
+    /// If every incarnation of the replica has departed, logs that, closes its links and returns true. Its clock sample
+    /// is forgotten in any case.
     private func noteDeparture(_ replica: Replica, _ now: Moment) -> Bool {
         clockGuard?.forget(replica)
         guard let entry = members.current(replica), entry.status.isGone else { return false }

@@ -27,7 +27,7 @@ extension PeerNetwork {
         return isMeant && entry.status.isGone && isOurs(entry)
     }
 
-    /// A member refuses this node because it is no longer a member.
+    /// Records a removal notice if `author` has refused a link on the grounds that this node is no longer a member.
     func noteShutOut(by refusal: Refusal, from author: Replica, _ now: Moment) {
         guard refusal.code == .expelled, membership.isStaying,
             var own = members.entry(of: replica, incarnation: incarnation), !own.status.isGone
@@ -40,7 +40,8 @@ extension PeerNetwork {
         checkMembership(now)
     }
 
-    /// Call on each turn, because links come and go.
+    /// Acts on the removal notices: this node leaves, rejects writes while in doubt, or goes on. Call on each turn,
+    /// because links come and go.
     func checkMembership(_ now: Moment) {
         guard membership.isStaying else { return }
         // A notice that still applies is repeated each time this node dials, so older ones can be dropped.
@@ -85,7 +86,8 @@ extension PeerNetwork {
         log(.warning, text)
     }
 
-    /// Handles this node's expulsion or replacement, which is persisted.
+    /// Bars writes for good if the member table shows that this node was expelled or replaced. The table is persisted,
+    /// so this also holds after a restart.
     func noteOwnEntry(_ now: Moment) {
         let expelled = members.entries.first { isOurs($0) && $0.status == .expelled }
         guard let entry = expelled ?? members.entry(of: replica, incarnation: incarnation), entry.status.isGone,
@@ -97,8 +99,8 @@ extension PeerNetwork {
         log(.error, text)
     }
 
-    /// A peer permanently refuses this node's writes because they conflict with its history, so clients must get an
-    /// error.
+    /// Bars writes if a peer refuses this node permanently because its writes conflict with the peer's history. Clients
+    /// must get an error then, since their writes would not replicate.
     func noteFork(_ refusal: Refusal) {
         guard refusal.code == .otherHistory || refusal.code == .nameUsed, !membership.isOut,
             node[gate: .barred]?.text.hasSuffix(refusal.text) != true

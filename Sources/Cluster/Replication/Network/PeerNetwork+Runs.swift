@@ -25,7 +25,8 @@ struct RunState {
         standing = recovered.isCopy ? .copy : .starting
     }
 
-    /// Nil if the driver has begun no run. The node then behaves as one of release 0.11 does.
+    /// The id of this process's run. Nil if the driver has begun no run; the node then skips the checks for clones and
+    /// rollbacks, as release 0.11 does.
     var id: UInt64? { kept.runs.last?.id }
 
     fileprivate func record(of peer: PeerIdentity) -> RunHistory? { kept.records.first { $0.isOf(peer.incarnation) } }
@@ -40,7 +41,8 @@ struct RunState {
 extension PeerNetwork {
     // MARK: Statements
 
-    /// Call before the challenge or the consent.
+    /// Sends this node's runs, and its records of other nodes' runs. Call before sending the handshake's challenge or
+    /// consent.
     func sendRuns(to peer: PeerIdentity, on link: PeerLink) {
         guard runs.id != nil else { return }
         var records = runs.kept.records
@@ -81,7 +83,8 @@ extension PeerNetwork {
         }
     }
 
-    /// The records reach the disk with the next renewal of the lease.
+    /// Passes the runs to the host if they have changed, without the records of departed members. They reach the disk
+    /// with the next renewal of the clock lease.
     func noteRuns() {
         guard runs.kept != runs.noted else { return }
         let present = members.present
@@ -97,7 +100,9 @@ extension PeerNetwork {
 
     // MARK: Judging a peer
 
-    /// Why the handshake must not go on. Call at each step, because links come and go in between.
+    /// The refusal to send if either end runs on a clone or a rolled-back directory; nil if the handshake may go on.
+    /// The peer's records may also make this process mark itself as such. Call at each step, because links come and go
+    /// in between.
     func objection(toRunOf peer: PeerIdentity, on link: PeerLink) -> Refusal? {
         guard runs.id != nil, !Incarnation.isOfOneDirectory(peer.incarnation, incarnation) else { return nil }
         if link.runs?.standing.isExcluded == true {
@@ -200,7 +205,8 @@ extension PeerNetwork {
         return (own.map(data.latestStamp).max() ?? .zero).tick
     }
 
-    /// The process has accepted no write yet, and continues as if it had found its directory to be a copy.
+    /// Treats the rolled-back directory as a copy: the node closes its links, and accepts writes only once every member
+    /// has answered. Call only if the process has accepted no write yet. `fact` is the evidence, for the log.
     func noteRollback(because fact: String) {
         let isNews = runs.standing == .starting
         markAsCopy()
@@ -231,8 +237,8 @@ extension PeerNetwork {
         keepRuns()
     }
 
-    /// A member has found this node's first process alive. The verdict is final, because a forgotten clone must not take
-    /// the node's place during its next restart.
+    /// Excludes this process, because a member has found an earlier process of this node alive. The verdict lasts until
+    /// this process ends, so that a forgotten clone cannot take the node's place when the original restarts.
     func noteOtherRun(_ refusal: Refusal) {
         guard runs.id != nil, !runs.standing.isExcluded else { return }
         exclude(
@@ -267,7 +273,8 @@ extension PeerNetwork {
         for link in links where link.isEstablished { restateRuns(on: link) }
     }
 
-    /// The node has discarded its data, and has a new incarnation.
+    /// Clears the records of peers' runs and the copy mark. Call when the node has discarded its data, and has a new
+    /// incarnation.
     func forgetRuns() {
         runs.kept.records = []
         runs.kept.copy = nil

@@ -25,7 +25,7 @@ public final class PeerNetwork {
     var random: SeededRandom
     var actions: [PeerAction] = []
     private var protocols: [RegisteredProtocol] = []
-    /// By the raw value of a message's kind.
+    /// The protocol that handles each kind of message, indexed by the kind's raw value.
     private var owners = [RegisteredProtocol?](repeating: nil, count: 256)
     private var streamProtocols: [RegisteredProtocol] = []
     /// Since the last full turn, the driver has delivered input other than messages of the frame stream, which are
@@ -60,7 +60,7 @@ public final class PeerNetwork {
     var incarnation: UInt128
     /// Another cluster that lists this node as a member, while this node's cluster has no other.
     var rivalCluster: ClusterID?
-    /// The last member that answered has refused this node's name.
+    /// The last member that answered has refused this node's name, because the name was removed from the cluster.
     var isRetired = false
     var runs: RunState
 
@@ -78,7 +78,7 @@ public final class PeerNetwork {
     /// The counters of the report, for all protocols. `ClusterReporter` adds the rest.
     var counters = ClusterReport()
 
-    /// A network without a replicator answers as an empty node does.
+    /// The replicator's answers to questions about the data. Without a replicator, they are those of an empty node.
     private(set) var data = DataQueries()
 
     #if DEBUG
@@ -195,7 +195,7 @@ public final class PeerNetwork {
         notify(.framesDue)
     }
 
-    /// How much of the backlog the links may send in this turn.
+    /// The backlog position up to which the links may send in this turn.
     var sendableEnd: UInt64 { min(pace.end, tellableEnd) }
 
     func sendableEnd(on link: PeerLink) -> UInt64 { link.isRemote ? min(pace.remoteEnd, tellableEnd) : sendableEnd }
@@ -239,7 +239,8 @@ public final class PeerNetwork {
         link.sendPiece(of: channel, tellableEnd: faults.contains(.tellsUnsynced) ? .max : tellableEnd)
     }
 
-    /// How much of the backlog peers may learn of, in any form. With `fsync always` or an absent member, only the durable part.
+    /// The backlog position up to which peers may learn of writes, in any form. With `fsync always` or an absent
+    /// member, that is the end of the durable part; otherwise the backlog's end.
     var tellableEnd: UInt64 {
         guard let log = node.backlog.log, log.tellsOnlyDurable else {
             return node.backlog.end
@@ -324,18 +325,21 @@ struct DataQueries {
 /// A node that has completed a handshake with this one.
 struct Peer {
     var identity: PeerIdentity
-    /// How far its backlog has been applied here, for resuming after a link failure.
+    /// The position up to which the peer's backlog has been applied here, for resuming after a link failure; nil if
+    /// unknown.
     var resumePosition: UInt64?
     /// The durable part of `resumePosition`.
     var resumeOnDisk: UInt64?
-    /// The numbers of the links to and from the peer.
+    /// The number of the link that this node dialled, which carries its frames to the peer. `downstream` is the link
+    /// that the peer dialled. Each is nil while that link is down.
     var upstream: Int?
     var downstream: Int?
     var roundTripMilliseconds: Int64?
-    /// Nil until one of its heartbeats has been applied.
+    /// How far this node lags behind the peer's writes; nil until one of its heartbeats has been applied.
     var lag: StreamLag?
     var fitness: FitnessReport?
-    /// When it was last seen to have been silent for long, on the monotonic clock.
+    /// The monotonic time at which the reporter last found the peer to have been silent for long. It tells whether the
+    /// peer has only just returned.
     var lastSilenceMilliseconds = Int64.min
     /// The peer's maxmemory, 0 for none; nil until it has reported one.
     var memoryLimitBytes: UInt64?
@@ -356,6 +360,7 @@ struct Complaints {
     /// Two limiters, so that a port scanner does not hide a refused peer.
     var unauthenticated = LogLimiter(intervalMilliseconds: 10_000)
     var refusedPeers = LogLimiter(intervalMilliseconds: 10_000)
-    /// A peer whose clock is ahead triggers this with every heartbeat.
+    /// Limits the warning about stamps from the future, which a peer whose clock is ahead triggers with every
+    /// heartbeat.
     var stamps = LogLimiter(intervalMilliseconds: 60_000)
 }

@@ -33,16 +33,17 @@ struct RelayedFrames {
 }
 
 struct RelayOutbox {
-    /// Random at first, so that a late part of an earlier link fits nowhere. Zero until the first run.
+    /// The number of the next relayed part. Zero until the first run; it then starts at a random value, so that a late
+    /// part of an earlier link matches nothing.
     var nextNumber: UInt64 = 0
     var isRunOpen = false
-    /// The number of the link through which the unacknowledged parts went.
+    /// The number of the link to the relay through which the unacknowledged parts went.
     var relay = 0
     private(set) var unacknowledged = Fifo<(firstNumber: UInt64, message: RelayedFrames)>()
     private(set) var byteCount = 0
     /// When the downstream last acknowledged a part, or had none outstanding.
     private(set) var progressMilliseconds: Int64 = 0
-    /// A relay has failed, so none is used until then.
+    /// After a relay has failed, this link's frames are sent directly until this monotonic time.
     var directUntilMilliseconds = Int64.min
 
     mutating func append(_ message: RelayedFrames, _ now: Moment) {
@@ -63,9 +64,9 @@ struct RelayOutbox {
 
 final class RelayInbox {
     private(set) var nextNumber: UInt64 = 0
-    /// The end of the current run, once its mark has arrived.
+    /// The number at which the current run of relayed parts ends; nil until the link has delivered its end mark.
     private var endNumber: UInt64? = 0
-    /// Parts that have overtaken the link. Looked up by number.
+    /// By number, the relayed parts that have arrived before their turn in the stream.
     private var early: [UInt64: (position: UInt64, frames: [UInt8])] = [:]
     private var earlyBytes = 0
     /// The link's messages that follow a missing part.
@@ -106,7 +107,8 @@ final class RelayInbox {
 }
 
 extension PeerLink {
-    /// Call before appending to the output.
+    /// Sends the end mark of an open run of relayed parts. Call before appending anything else to the output, so that
+    /// the downstream keeps the order.
     @inline(__always)
     func endRelayedRun() {
         guard relayOutbox.isRunOpen else { return }

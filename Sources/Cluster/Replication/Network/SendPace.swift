@@ -24,7 +24,7 @@ struct SendPace {
     /// The most credit that the current batch can cost. It is charged only if the batch has a frame of this node; nil
     /// once charged.
     private var unpaidMicrosecondsMax: Int64?
-    /// A delay that is small beside the round trip to the nearest peer.
+    /// An eighth of the round trip to the nearest peer, up to a limit: a batching delay that the distance hides.
     private var hiddenMicroseconds: Int64 = 0
     private var lastBatchMilliseconds: Int64 = 0
     private var batchesWithoutPause = 0
@@ -40,11 +40,12 @@ struct SendPace {
     private static let creditMicrosecondsMax = 2 * batchMicroseconds
     /// A larger batch would save nothing more.
     private static let fullBatchBytes: UInt64 = 128 << 10
-    /// A client that has waited once is expected to do so again for this long.
+    /// After a client has waited for acknowledgements, batches stay cheap for this long, because it is expected to wait
+    /// again.
     private static let hurryMilliseconds: Int64 = 2000
     private static let pauseMillisecondsMin: Int64 = 25
 
-    /// New frames wait for `nextMilliseconds`, and need not cause a turn.
+    /// Whether the credit is spent. New frames then wait for `nextMilliseconds`, and need not cause a turn.
     var isBatching: Bool { creditMicroseconds <= 0 }
     /// Clients of this node wait for acknowledgements.
     var isAwaited: Bool { nowMilliseconds < awaitedUntilMilliseconds }
@@ -62,10 +63,12 @@ struct SendPace {
         return min(remoteDue, nowMilliseconds + 1 - creditMicroseconds / 1000)
     }
 
-    /// A message or a client waits for the frames before this position.
+    /// Lets the backlog up to `position` be sent without waiting for a batch, because a message or a client waits for
+    /// those frames.
     mutating func flush(upTo position: UInt64) { urgentEnd = max(urgentEnd, position) }
 
-    /// Clients of a peer wait for frames that are yet to be written.
+    /// Makes batches cheaper for a while, and restores some credit. Call when clients of a peer wait for frames that
+    /// this node has yet to write.
     mutating func hurry(_ now: Moment) {
         hurriedUntilMilliseconds = now.monotonicMilliseconds + Self.hurryMilliseconds
         creditMicroseconds = max(creditMicroseconds, 1)
@@ -75,7 +78,8 @@ struct SendPace {
         hiddenMicroseconds = min(milliseconds * 1000 / 8, Self.hiddenMicrosecondsMax)
     }
 
-    /// Call once in each turn, before the links are filled.
+    /// Moves `end` and `remoteEnd` towards `tellableEnd` if a batch is due. `awaitedPosition` is the backlog position
+    /// for which clients await acknowledgements. Call once in each turn, before the links are filled.
     mutating func advance(tellableEnd: UInt64, awaitedPosition: UInt64, hasRemoteLinks: Bool, _ now: Moment) {
         advanceEnd(tellableEnd: tellableEnd, awaitedPosition: awaitedPosition, now)
         guard remoteEnd != end else { return }

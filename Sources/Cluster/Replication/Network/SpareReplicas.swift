@@ -32,7 +32,8 @@ final class SpareReplicas: PeerProtocol {
 
     private enum Step {
         case idle
-        /// `first` has the answers of the first pass, during the second.
+        /// Asking all members which ids they own, in two passes. `first` is nil during the first pass, and has its
+        /// answers during the second.
         case collecting(first: [Replica: Answer]?)
         case seekingGiver
         case awaitingGift(link: Int)
@@ -70,7 +71,8 @@ final class SpareReplicas: PeerProtocol {
 
     private func isAvailable(_ id: Replica) -> Bool { network.members.current(id)?.isFree ?? true }
 
-    /// Removes the lowest suitable spare, so that few ids ever enter the version vectors. Nil until a member gives some.
+    /// Removes and returns the lowest suitable spare, so that few ids ever enter the version vectors. If there is none,
+    /// returns nil and schedules a request for a gift.
     func take(where isSuitable: (Replica) -> Bool) -> Replica? {
         var candidates = faults.contains(.guessesReplicaID) ? Replica.pool : spares
         // A restored directory lists no members, although some may exist and own the pool.
@@ -87,7 +89,7 @@ final class SpareReplicas: PeerProtocol {
     /// Gives up all spares. Call for a copied directory, because its original may have used them.
     func discardAll() { spares = [] }
 
-    /// Gives this node's spares to a peer. Call when a node without a directory stops.
+    /// Gives this node's spares to a peer. Call when a node without a data directory stops, since it would lose them.
     func handBack() {
         guard !spares.isEmpty, let link = network.upstreams.first(where: { _ in true }) else { return }
         link.send(.spares(.gift(exchange(&spares, with: []))))
@@ -199,8 +201,8 @@ final class SpareReplicas: PeerProtocol {
         }
     }
 
-    /// A node with a directory gets half, so that the pool outlives this node's disk too. A node without one loses its
-    /// spares at each crash, so it gets single ids from its second request on.
+    /// Gives spares to `node`. One with a data directory gets half of them, so that the pool outlives this node's disk
+    /// too. One without loses its spares at each crash, so it gets single ids from its second request on.
     private func give(to node: UInt8, _ link: PeerLink) {
         probe("a member gives away spare replica ids")
         let getsHalf = supplied.insert(node).inserted || link.isPeerDurable

@@ -15,7 +15,8 @@ struct Standbys {
         case received(from: UInt8)
     }
 
-    /// By node id, when that member may get the next standby. Only those that need standbys have an entry.
+    /// By node id, when this node may open its next standby to that member. Only members that need standbys have an
+    /// entry.
     var dueMilliseconds: [UInt8: Int64] = [:]
     var dialling: Set<UInt8> = []
     /// The requests that wait for a standby, the oldest first.
@@ -58,7 +59,7 @@ extension PeerNetwork {
         downstream(from: peer.replica).map { $0.helper == nodeID } ?? true
     }
 
-    /// The peer has closed the standby at once, or could not be dialled.
+    /// Postpones the next standby to `node`. Call when that peer has closed a standby at once, or could not be dialled.
     func delayStandbys(to node: UInt8, _ now: Moment) {
         standbys.dueMilliseconds[node]? = now.monotonicMilliseconds + settings.timing.tunnelMilliseconds
     }
@@ -77,7 +78,8 @@ extension PeerNetwork {
         }
     }
 
-    /// Nil if the ordinary link to the member is open, or is being opened on another standby.
+    /// The dial target under which to open the ordinary link to `node` on a standby. Nil if that link is open or being
+    /// opened, or if the node's address is not a known target.
     private func targetLackingLink(to node: UInt8) -> Int? {
         guard !upstreams.contains(where: { $0.peer?.node == node }),
             let address = downstreams.first(where: { $0.peer?.node == node })?.peer?.address,

@@ -18,9 +18,9 @@ struct Tunnels {
         var source: (node: UInt8, link: Int)?
     }
 
-    /// A member whose link is broken.
+    /// The attempts to tunnel to one member whose link is broken.
     struct Outage {
-        /// By node id, until when that member's report of hearing it counts.
+        /// The members that report hearing the cut-off member: by node id, until when that report counts.
         var witnesses: [UInt8: Int64] = [:]
         /// When the next tunnel is attempted. Nil while no other member reports hearing this one.
         var dueMilliseconds: Int64?
@@ -72,12 +72,14 @@ extension PeerNetwork {
         if policies.isBlocked(member.node) { return false }
         let silenceMax = settings.timing.detector.probeMilliseconds + Int64(policies.delayMilliseconds(member.node))
         guard let upstream = peer(member.replica)?.upstream.flatMap(link) else { return true }
-        // The member may be heard again through a tunnel of its own, which does not carry this node's link.
+        // Judge by this node's own link too: the member may be heard again only through a tunnel that it opened itself,
+        // which does not carry this node's link.
         if wasBroken, now.monotonicMilliseconds - upstream.heardMilliseconds > silenceMax { return true }
         return (detector.silentMilliseconds(of: member.replica, now) ?? 0) > silenceMax
     }
 
-    /// The helpers take turns, beginning with those in the region of either end.
+    /// Dials a helper for a tunnel to `member`, unless an attempt is under way. The helpers take turns, beginning with
+    /// those in the region of either end.
     private func attemptTunnel(to member: MemberEntry, _ outage: inout Tunnels.Outage, _ now: Moment) {
         func rank(_ helper: PeerIdentity) -> (Int, UInt8) {
             ([settings.region, member.region].contains(helper.region) ? 0 : 1, helper.node)
@@ -113,7 +115,8 @@ extension PeerNetwork {
         if let direct = DirectLinks.target(numbered: request.target) { directLinks.retry(direct, &random, now) }
     }
 
-    /// `greeting` is the helper's answer.
+    /// Turns `link` into the requested tunnel, now that the helper has agreed with `greeting`. Closes the link if the
+    /// greeting does not match the request.
     func enterTunnel(_ request: Tunnels.Request, after greeting: DirectGreeting, _ link: PeerLink) {
         guard greeting.sender == request.helper, greeting.destination == request.destination else { return close(link) }
         if let source = request.source {
@@ -151,7 +154,8 @@ extension PeerNetwork {
                 link: link.number, unsent: link.outgoing.pointee.array, to: end, between: [source, destination]))
     }
 
-    /// Call when a link to the peer is established.
+    /// Records the helper through which `peer` is reached (nil for a direct path), ends its outage, and logs any
+    /// change. Call when a link to the peer is established.
     func noteHelper(_ helper: UInt8?, of peer: PeerIdentity) {
         tunnels.outages[peer.replica] = nil
         guard exchange(&tunnels.helpers[peer.node], with: helper) != helper else { return }

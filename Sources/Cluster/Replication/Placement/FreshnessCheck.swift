@@ -29,17 +29,19 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     private let replicator: Replicator<Locking>
     private var questions: [Replica: Question] = [:]
     private var caughtUpWith: Set<Replica> = []
-    /// With full copies, the node fetches the writes up to the start of a round, and then begins the next.
+    /// With full copies, the node catches up in rounds, each of which fetches the writes made before its start. This is
+    /// the current round's start and the previous round's duration.
     private var round: (startMilliseconds: Int64, formerLengthMilliseconds: Int64?)?
     /// The links on which version vectors were compared too early to show all that this node has missed.
     private var outdatedLinks: Set<Int> = []
-    /// The last count of messages that were ahead of this node's clock, and when it grew.
+    /// The last seen count of messages whose stamps were too far ahead of this node's clock, and when that count last
+    /// grew.
     private var ahead: (count: UInt64, milliseconds: Int64) = (0, .min)
     /// The disk is full or stuck, so the node does not take the writes of its peers.
     private var isDiskOut = false
     /// After a start or a pause, a peer without a link is awaited until this time.
     private var dialsExpectedMilliseconds = Int64.min
-    /// The members that this node lost while it was on the smaller side of a network partition.
+    /// The members with which this node lost contact while it was on the smaller side of a network partition.
     private var separatedFrom: Set<Replica> = []
     /// The number of the last question. It starts high because quorum rounds use the same messages, and count from 1.
     private var lastRound: UInt64 = 1 << 62
@@ -135,7 +137,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
 
     // MARK: Full copies
 
-    /// The rounds end when the lag is small, or when they no longer get shorter, because the link is always that slow.
+    /// With full copies: whether this node has caught up with the streams of all awaited peers. If a round leaves a
+    /// large lag, the next one begins, unless the rounds no longer get shorter because the link is always that slow.
     private func hasCaughtUpWithStreams(_ now: Moment) -> Bool {
         let present = now.monotonicMilliseconds
         let (start, formerLength) = round ?? (present, nil)
@@ -156,7 +159,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         return false
     }
 
-    /// Whether this node has the writes that the peer has of other nodes, which may be down.
+    /// Whether this node has the writes of third nodes (which may be down) that the link's peer has. If the comparison
+    /// on that link is outdated, restarts it and returns false.
     private func hasShownAll(_ link: PeerLink) -> Bool {
         guard replicator.hasShownAll(link) else { return false }
         guard outdatedLinks.contains(link.number) else { return true }
@@ -168,7 +172,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         return false
     }
 
-    /// A peer that is down or has nothing to send does not delay readiness, and neither does one whose writes are refused.
+    /// Whether catching up has to wait for this member. It does not for one that is down or has nothing to send, nor
+    /// for one whose writes this node refuses.
     private func isAwaited(_ member: MemberEntry, _ now: Moment) -> Bool {
         let peer = member.replica
         let impairment = network.fitness(of: peer)?.own.impairment ?? .none
@@ -197,7 +202,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         return awaited.allSatisfy { caughtUpWith.contains($0.replica) }
     }
 
-    /// The members of this region that are neither dead nor stuck, and those of other regions for the partitions that none of these has.
+    /// The members to catch up with, each with the partitions to compare: those of this region that are neither dead
+    /// nor stuck, and those of other regions for the partitions that none of these has.
     private func awaitedHolders(_ now: Moment) -> [(replica: Replica, partitions: PartitionSet)] {
         // The detector revives a peer only at its next tick, which may come after the peer's first messages.
         func isDead(_ peer: Replica) -> Bool {
@@ -236,7 +242,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         link.send(.quorumQuestion(round: lastRound, partitions: partitions))
     }
 
-    /// Ignores the writes that this node refuses, or one faulty member would keep it behind for ever.
+    /// Whether this node has applied the writes in `lead`. Writes that it refuses are ignored, or one faulty member
+    /// would keep it behind for ever.
     private func hasApplied(_ lead: PartitionVersions, _ now: Moment) -> Bool {
         let applied = replicator.executor.versions(lead.partition)
         return lead.versions.stamps.allSatisfy { stamp in

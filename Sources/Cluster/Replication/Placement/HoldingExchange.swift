@@ -10,7 +10,8 @@ import A2PeerWire
 struct HoldingExchange {
     let network: PeerNetwork
 
-    /// `asks`: earlier answers do not count any more, because there are new partitions.
+    /// Sends this node's holding on every established link. With `asks`, as after taking new partitions, the peers must
+    /// report their version vectors again, and their earlier answers no longer count.
     func announce(asks: Bool) {
         guard network.holdings.isAnnouncing else { return }
         for link in network.links where link.isEstablished { announce(on: link, asks: asks) }
@@ -26,10 +27,12 @@ struct HoldingExchange {
     private func announce(on link: PeerLink, asks: Bool) {
         guard !link.isUpstream else { return link.send(.holding(number: 0, network.holdings.own)) }
         link.receiving.question.sentNumber += 1
-        // With the table, the peer stops applying the frames of departed replicas before it answers.
+        // Send the member table first, so that the peer stops applying the frames of departed replicas before it
+        // answers.
         if asks { link.sendChanges(network.members) }
         link.send(.holding(number: link.receiving.question.sentNumber, network.holdings.own))
-        // Before the first report the position may be one of another backlog, if the peer's directory was restored.
+        // Acknowledge only after the peer's first report. Until then the applied position may belong to another
+        // backlog, if the peer's directory was restored.
         if !link.receiving.comparison.awaitsReport { link.receiving.owesAcknowledgement = true }
         guard asks else { return }
         if !network.faults.contains(.acceptsOldAnswers) {
@@ -55,8 +58,8 @@ struct HoldingExchange {
         if let peer = link.peer { network.holdings.announced[peer.replica] = holding }
     }
 
-    /// Forgets the holdings of departed members, and of those that have restarted with everything. Returns whether
-    /// there were any.
+    /// Forgets the holdings of departed members, and of those that have restarted and now hold every partition. Returns
+    /// whether there were any.
     func forgetOutdated() -> Bool {
         var outdated = network.holdings.announced.keys.filter { network.members.current($0)?.status.isGone != false }
         for link in network.downstreams
@@ -67,8 +70,8 @@ struct HoldingExchange {
         return !outdated.isEmpty
     }
 
-    /// The links to ask for the writes of a member whose own stream has stopped: those that share more than the shared
-    /// partition, and one for that partition.
+    /// The links to ask for the writes of a member whose own stream has stopped: those whose peer has more in common
+    /// with this node than the shared partition. If there are none, one random link, for the shared partition.
     var relayLinks: [PeerLink] {
         let held = network.holdings.own.held
         let links = Array(network.downstreams)

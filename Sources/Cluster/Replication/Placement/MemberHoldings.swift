@@ -9,26 +9,30 @@ struct MemberHoldings {
     var own = Holding.everything
     /// The holding in the log. It becomes `own` once it is durable.
     var logged = Holding.everything
-    /// The log's end after the latest holding, until that is durable.
+    /// The log position that must be durable for `logged` to take effect; nil if no holding is pending.
     var pendingPosition: UInt64?
     /// The last holding that each peer has announced in its stream.
     var announced: [Replica: Holding] = [:]
     var isSpread = false
-    /// Once the cluster was spread, the node announces its holding until it stops.
+    /// Whether the node announces its holding to peers. Once the cluster was spread, this stays true until the process
+    /// stops.
     var isAnnouncing = false
-    /// The filling partitions that have joined a state with every write up to the cut.
+    /// The filling partitions that have their base: a state with every write up to this node's stable cut.
     var based = PartitionSet()
-    /// See `FloorKeeper`.
+    /// The stamps up to which this node's copies have every write; see `FloorKeeper`. `durableFloors` are the persisted
+    /// ones.
     var floors = Floors()
     var durableFloors = Floors()
-    /// See `QuotaHolders.lastHolding`.
+    /// By node id, the last holdings of absent members, which are persisted for the sharing of quotas. See
+    /// `QuotaHolders.lastHolding`.
     var ofAbsentMembers: [UInt8: Holding] = [:]
-    /// The partitions of which a state was sent since `Moves` last looked.
+    /// The partitions whose state was sent to a peer since `MoveReview` last considered dropping them.
     var passedOn = PartitionSet()
     /// The disk is a copy or has lost entries, so it may lack partitions in which this replica has written.
     var hasForgottenPartitions = false
 
-    /// Nil if the peer has not announced one since this node started.
+    /// The peer's last announced holding. If it has announced none since this node started: nil in a spread cluster,
+    /// and otherwise everything.
     subscript(replica: Replica) -> Holding? { announced[replica] ?? (isSpread ? nil : .everything) }
 
     /// Whether the partition accepts frames and states. Once its drop is logged, nothing more of it may be logged.
@@ -48,7 +52,7 @@ struct HoldingQuestion {
     var sentNumber: UInt64 = 0
     /// The peer's holding, in order with its stream; nil if it has sent none, and so holds everything.
     var theirs: Holding?
-    /// The peer's copy of the partition whose state is arriving.
+    /// The phase and floor of the peer's copy of the partition whose state is arriving; nil if none was announced.
     var stateSource: (phase: HoldingPhase, floor: Stamp)?
     var floors = Floors()
     var newCopies = NewCopies()
@@ -59,7 +63,7 @@ struct HoldingQuestion {
 /// The serving partitions that have all earlier writes of a link's upstream, and so count for its WAIT and quorums.
 struct NewCopies {
     private(set) var caughtUp = PartitionSet()
-    /// These have caught up in memory, and count once the log is durable up to the position.
+    /// The partitions that have caught up in memory. They join `caughtUp` once the log is durable up to `position`.
     private var unsynced = PartitionSet()
     private var position: UInt64 = 0
 
@@ -70,7 +74,8 @@ struct NewCopies {
         self.position = position
     }
 
-    /// Returns whether more partitions count now.
+    /// Moves the partitions that have become durable to `caughtUp`, and returns whether there were any. Forgets those
+    /// that are no longer `serving`.
     mutating func advance(serving: PartitionSet, durablePosition: UInt64) -> Bool {
         caughtUp = caughtUp.intersection(serving)
         unsynced = unsynced.intersection(serving)

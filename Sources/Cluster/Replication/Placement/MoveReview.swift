@@ -18,7 +18,8 @@ import Synchronization
 /// The times from which partitions have been leaving.
 struct LeavingTimes {
     var sinceMilliseconds = [Int64?](repeating: nil, count: Slots.partitionCount)
-    /// The version of the `HoldingRegistry` that announced the latest of them.
+    /// The version of the `HoldingRegistry` that announced the latest leaving partitions. None is dropped until that
+    /// version has been adopted.
     var version: UInt64 = 0
     var awaitingQuotas = PartitionSet()
 }
@@ -51,7 +52,7 @@ struct MoveReview<Locking: PartitionLocking> {
     private var own: Holding { network.holdings.own }
     private var faults: ReplicatorFaults { network.faults }
 
-    /// `planned`: the partitions that the plan gives this node.
+    /// Computes `next` and `waits`. `planned` are the partitions that the plan gives this node.
     mutating func run(planned: PartitionSet, _ leaving: inout LeavingTimes, _ census: inout VolatileCensus) {
         // A node that is recovering its own writes may still change its replica id.
         let mayMove = network.formation.isMember && !replicator.recovery.isAsking && !network.membership.isOut
@@ -69,8 +70,9 @@ struct MoveReview<Locking: PartitionLocking> {
 
     // MARK: Taking
 
-    /// The next partitions wait until the earlier ones are confirmed, so that the cut advances in between. While a member
-    /// is away none is confirmed, and the cut does not advance anyway.
+    /// Starts filling some of the `missing` partitions. They wait until the earlier ones are confirmed, so that the
+    /// stable cut advances in between. While a member is away they do not wait: none is confirmed then, and the cut
+    /// does not advance anyway.
     private mutating func take(_ missing: PartitionSet, _ census: inout VolatileCensus) {
         let isMemberAway = members.contains { $0.link?.receiving.question.hasFence != true }
         var room = Self.fillingMax - next.partitions(in: .filling).count
@@ -174,7 +176,8 @@ struct MoveReview<Locking: PartitionLocking> {
         wait(partition, absent.isEmpty && leaving.awaitingQuotas.contains(partition) ? .quotas : .settling, absent)
     }
 
-    /// A holder that is out of reach or has no vote does not count, so that this node serves the partition meanwhile.
+    /// Whether `node` keeps a confirmed, voting copy of the partition. A holder that is out of reach or has no vote
+    /// does not count, so that this node serves the partition meanwhile.
     private func isStaying(_ partition: Int, on node: UInt8) -> Bool {
         guard let holder = members.first(where: { $0.node == node }), holder.claims[partition].state == .voting else {
             return false
@@ -196,7 +199,7 @@ struct MoveReview<Locking: PartitionLocking> {
         let hasPassedOn = network.holdings.passedOn.contains(partition) && !faults.contains(.forgetsPassedStates)
         network.holdings.passedOn.remove(partition)
         guard let since = leaving.sinceMilliseconds[partition], !hasPassedOn, latestOwn.unixMilliseconds <= since else {
-            // The partition's clock is at or after every fence of this node.
+            // Start the wait again from the partition's clock, which is at or after every fence of this node.
             leaving.sinceMilliseconds[partition] = max(clock, latestOwn.unixMilliseconds)
             return false
         }

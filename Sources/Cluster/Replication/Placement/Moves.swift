@@ -199,7 +199,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// `baseless`: partitions that every member has answered for, although none had a complete copy.
+    /// Warns of the partitions in `baseless` that are empty, because their keys are lost. Every member has answered for
+    /// these partitions, and none had a complete copy.
     private func reportLost(_ baseless: PartitionSet) {
         let empty = baseless.array.filter { replicator.executor.versions($0).stamps.isEmpty }
         guard !empty.isEmpty else { return }
@@ -271,15 +272,17 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         if !faults.contains(.actsBeforeDisk) { network.actions.append(.syncLog) }
     }
 
-    /// Stops the cut and the announced fences. The node's fences cover writes that an unconfirmed partition may lack,
-    /// and a deletion under a later cut would remove those writes without having seen them.
+    /// Freezes this node's stable cut and the fences that it announces. The node's fences cover writes that an
+    /// unconfirmed partition may lack, and a deletion under a later cut would remove those writes without having seen
+    /// them.
     private func pause() {
         guard !faults.contains(.neverPauses) else { return }
         replicator.announcing.pausedFences = replicator.fences
         replicator.stability.isPaused = true
     }
 
-    /// Acts on the logged holding.
+    /// Makes the logged holding this node's own, and announces it. With `asks`, the peers must report their version
+    /// vectors again.
     private func apply(asks: Bool) {
         let former = holdings.own
         let next = holdings.logged
@@ -315,8 +318,9 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         while !discards.isEmpty { freeDropped() }
     }
 
-    /// A joiner holds only the shared partition. Data that it has loaded, or that a restored directory has, may lack
-    /// writes up to the cut, so those partitions are filling. Returns whether anything changed.
+    /// Gives up the empty partitions except the shared one, and marks the others as filling: data that a joiner has
+    /// loaded, or that a restored directory has, may lack writes up to the stable cut. Returns whether anything
+    /// changed.
     private func demote() -> Bool {
         if doubt.take() == .forgotten { holdings.hasForgottenPartitions = true }
         var next = holdings.own
@@ -324,7 +328,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             next[partition] = replicator.executor.versions(partition).stamps.isEmpty ? .absent : .filling
         }
         guard next != holdings.own else { return false }
-        // The states that are on their way were requested before the pause, and are no base.
+        // Close the links on which states are on their way. These were requested before the stable cut was paused, so
+        // they cannot serve as bases.
         for link in network.downstreams where replicator.repair.count(link: link.number) > 0 { network.close(link) }
         probe("a node demotes the partitions that it started with")
         changeAtOnce(to: next)
@@ -350,7 +355,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     // MARK: Fetching
 
-    /// Asks a holder that can give a base, if possible one of this region that has little to send.
+    /// For each filling partition without a base, asks a holder that can give one: if possible a holder of this region
+    /// that has little to send.
     private func requestBases(_ now: Moment) {
         for partition in holdings.filling.subtracting(holdings.based).array {
             if let number = baseLinks[partition], replicator.repair.isNeeded(partition: partition, link: number) {

@@ -22,12 +22,12 @@ final class PlanFollower: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = []
 
-    /// The region's members according to the table, and since when.
+    /// The region's members according to the latest member table. `latestSinceMilliseconds` is when they last changed.
     private var latest: [Placement.Member] = []
     private var latestSinceMilliseconds: Int64 = 0
     private var reviewedTableVersion: UInt64?
     private var isSpread = false
-    /// The input of the plan.
+    /// The members from which the followed plan is computed. They change to `latest` once that has stopped changing.
     private var followed: [Placement.Member] = []
     private var replaced: Set<UInt8> = []
     private var failedSinceMilliseconds: [UInt8: Int64] = [:]
@@ -126,8 +126,9 @@ final class PlanFollower: PeerProtocol {
         )
     }
 
-    /// Only while most of a region runs does a member of it become overdue. Otherwise this node is more likely to be
-    /// cut off itself, and would try to hold everything. Members that are overdue already do not count.
+    /// Updates `overdueNodes`. A failed member becomes overdue only while most of its region runs, not counting those
+    /// already overdue. Otherwise this node is more likely to be cut off itself, and would try to hold everything. With
+    /// `sharesVerdicts`, the result also goes into the member table.
     private func reviewOverdue(sharesVerdicts: Bool, _ now: Moment) {
         let rows = network.members.present
         func hasFailed(_ row: MemberEntry) -> Bool {

@@ -12,7 +12,8 @@ struct StreamFilter {
     private(set) var isActive = false
     /// The partitions that the peer's acknowledgements were last counted for.
     var counted: PartitionSet?
-    /// A position without frames is sent only after a heartbeat, or if a client waits for one.
+    /// The last backlog position sent to the peer. A position without frames is sent only after a heartbeat
+    /// (`isPositionDue`), or if a client waits for one.
     var sentPosition: UInt64 = 0
     var isPositionDue = false
 
@@ -20,7 +21,8 @@ struct StreamFilter {
     fileprivate var indexed: Range<UInt64> = 0..<0
     fileprivate var positions: ArraySlice<UInt64> = []
 
-    /// The first position from `cursor` on whose entry may be for the peer.
+    /// The first backlog position at or after `cursor` whose entry the peer may want. Returns `cursor` itself outside
+    /// the `indexed` range.
     @inline(__always)
     mutating func nextCandidate(from cursor: UInt64) -> UInt64 {
         guard indexed.contains(cursor) else { return cursor }
@@ -95,7 +97,8 @@ struct SharedPass {
         if end < network.node.backlog.readableRange.lowerBound { end = limit }
     }
 
-    /// The partitions of this node's frames in an entry; nil if it cannot be read now.
+    /// The partitions of this node's frames in the backlog entry at `position`, and the next entry's position. Nil if
+    /// the entry cannot be read now.
     private static func read(
         _ backlog: Backlog, at position: UInt64, _ buffer: inout ByteBuffer
     ) -> (partitions: PartitionSet, next: UInt64)? {

@@ -9,7 +9,8 @@ import A2NodeState
 import A2PeerWire
 
 struct VolatileCensus {
-    /// By partition. A count holds only for the phase in which it was made, since a partition fills in between.
+    /// By partition, the bytes of its keys with a TTL. A count is valid only in the phase in which it was made, since a
+    /// partition fills between phases.
     private var counts: [Int: (bytes: Int, phase: HoldingPhase)] = [:]
     private var current: (partition: Int, phase: HoldingPhase, count: VolatileCount)?
     /// The partitions that this round has yet to count again. Their former counts hold meanwhile.

@@ -33,7 +33,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     /// The partitions that this node has not held at some time since the last review. A new copy does not inherit the
     /// vote of a dropped one.
     private var dropped = PartitionSet()
-    /// The changes of the running review.
+    /// The new claims of each row that the running review has changed.
     private var changed: [Row: [Claim]] = [:]
     /// The version of the member table at which nothing was left to do.
     private var idleTableVersion: UInt64?
@@ -132,7 +132,8 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
                 change(ownKey, partition, to: faults.contains(.votesWithoutReading) ? .voting : .open)
             case .voting where hasLostWrites, .resigned where hasLostWrites:
                 change(ownKey, partition, to: isWanted ? .reopened : .ended)
-            // A partition is dropped only when its other holders have everything that this node had.
+            // The vote of a dropped copy ends at once, because a partition is dropped only when its other holders have
+            // everything that this node had.
             case .voting where !phase.hasData || dropped.contains(partition):
                 change(ownKey, partition, to: isWanted ? .open : .released)
             case .voting where !isWanted: change(ownKey, partition, to: .resigned)

@@ -45,7 +45,8 @@ struct Electorate: Equatable {
         seats.filter { $0.state == .voting || $0.isPresent && faults.contains(.countsEndedVotes) }
     }
 
-    /// `phase` is nil for a member that has not answered, or whose answer has writes that this node still lacks.
+    /// Counts the voters that have answered, and the silent seats. `phase` gives a member's holding phase from its
+    /// answer; it is nil for a member that has not answered, or whose answer has writes that this node still lacks.
     func tally(_ phase: (Replica) -> HoldingPhase?) -> Tally {
         var tally = Tally()
         for seat in seats {
@@ -74,7 +75,8 @@ struct Electorate: Equatable {
             || faults.contains(.votesBesideLoneReader)
     }
 
-    /// False if waiting is useless, because even the best answers of the reachable members make no quorum.
+    /// Whether a quorum is still possible. False if waiting is useless, because even the best answers of the reachable
+    /// members make none.
     func mayAdmit(writes: Bool, isReachable: (Replica) -> Bool) -> Bool {
         if members.allSatisfy(isReachable) { return true }
         var best = tally { isReachable($0) ? .confirmed : nil }

@@ -20,7 +20,7 @@ private let upcomingMillisecondsMax: Int64 = 10
 private struct WaitingCommand {
     let purpose: QuorumRound.Purpose
     let partitions: [Int]
-    /// See `QuorumRequest.Goal.catchUp`.
+    /// The partitions of the client's next commands, which are polled too; see `QuorumRequest.Goal.catchUp`.
     var upcoming: [Int] = []
     let writes: Bool
     let startMilliseconds: Int64
@@ -33,7 +33,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
     let kinds: [MessageKind] = []
     private let polls: VersionPolls<Locking>
     private var unasked: [WaitingCommand] = []
-    /// The commands of one turn share a round.
+    /// The commands that wait to catch up before they run, grouped by round. The commands of one turn share a round.
     private var reads: [(round: QuorumRound, commands: [WaitingCommand])] = []
     private var writes: [(command: WaitingCommand, position: UInt64)] = []
 
@@ -42,7 +42,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         self.polls = polls
     }
 
-    /// `deliver` is called exactly once.
+    /// Starts to work towards the request's goal. `deliver` is called exactly once with the outcome, possibly before
+    /// this returns.
     func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void) {
         guard network.linksWithPeers else { return deliver(QuorumOutcome(isReached: false)) }
         let own = network.holdings.own
@@ -118,7 +119,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         return ownLead - lead > settings.timing.clockLeadMilliseconds
     }
 
-    /// A command that needs an unreachable member fails at once, instead of at its timeout.
+    /// Whether the member may still answer: it is this node, has a link to it, or is alive. A command that needs an
+    /// unreachable member fails at once, instead of at its timeout.
     private func isReachable(_ member: Replica) -> Bool {
         member == replica || network.downstream(from: member) != nil || isAlive(member)
     }
@@ -136,7 +138,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         reads.append((round, commands))
     }
 
-    /// False while the command has to wait.
+    /// Delivers the command's outcome and returns true, once its polls admit it, cannot admit it, or time out. Returns
+    /// false while the command has to wait.
     private func decide(_ command: WaitingCommand, in round: QuorumRound, _ now: Moment) -> Bool {
         let isLate = now.monotonicMilliseconds >= command.deadlineMilliseconds
         func admits(_ partition: Int, writes: Bool) -> Bool {

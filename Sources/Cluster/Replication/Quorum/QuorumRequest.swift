@@ -66,7 +66,7 @@ public struct QuorumRequest: Sendable {
 public struct QuorumOutcome: Sendable {
     /// The goal was reached in time, in all partitions of the request's scope.
     public var isReached: Bool
-    /// The partitions in which the goal was reached for reads, and for writes.
+    /// The partitions in which the goal was reached for reads. `writable` has those in which it was reached for writes.
     public var readable = PartitionSet()
     public var writable = PartitionSet()
     /// After a refusal, the members that were missing, for the error text.

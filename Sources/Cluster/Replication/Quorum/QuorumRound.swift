@@ -6,7 +6,8 @@ import A2PeerWire
 
 final class QuorumRound {
     enum Purpose {
-        /// Before commands: asks the members that have a claim, or those that serve the partition.
+        /// Before commands. `quorum` asks the members that have a claim on the partition, and `reachable` those that
+        /// serve it.
         case quorum, reachable
         /// Before a claim changes: asks the whole region.
         case review
@@ -18,7 +19,7 @@ final class QuorumRound {
         let phase: HoldingPhase
         /// False if the member may lack writes that it has acknowledged. The member then counts as silent.
         let isIntact: Bool
-        /// Its version vector, while this node lacks some of those writes.
+        /// The answering member's version vector, while this node lacks some of those writes; nil once it has them all.
         var lead: VersionVector?
         let receivedMilliseconds: Int64
         var hasAskedForState = false
@@ -28,12 +29,13 @@ final class QuorumRound {
     struct Poll {
         var electorate: Electorate
         let asked: [Replica]
-        /// Answers to earlier questions may be older than the poll.
+        /// The number of the first question sent after this poll began. Answers to earlier questions may be outdated,
+        /// and do not count.
         let firstNumber: UInt64
         let startMilliseconds: Int64
         /// For a write-back, the writes that an answer must cover in order to count. Empty for other polls.
         var result = VersionVector()
-        /// Looked up, never iterated.
+        /// The latest answer of each member. Looked up, never iterated.
         var answers: [Replica: Answer] = [:]
 
         func hasCaughtUp(with member: Replica) -> Bool { answers[member].map { $0.lead == nil } ?? false }

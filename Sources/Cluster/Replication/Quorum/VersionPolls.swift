@@ -11,7 +11,8 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-/// How long frames get to close a lead before the partition's state is requested for a waiting client.
+/// How long the writes that an answer shows to be missing here may take to arrive as frames, before the partition's
+/// state is requested for a waiting client.
 private let repairDelayMilliseconds: Int64 = 50
 private let repeatMilliseconds: Int64 = 250
 
@@ -127,7 +128,8 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
         round.nextQuestionMilliseconds = .min
     }
 
-    /// Call before judging a round's polls.
+    /// Restarts the polls whose electorate has changed, sends the questions that are due, and follows up on the writes
+    /// that answers show to be missing here. Call before judging a round's polls.
     func advance(_ round: QuorumRound, _ now: Moment) {
         region.update(network)
         if exchange(&round.regionVersion, with: region.version) != region.version { restartOutdated(round, now) }

@@ -13,16 +13,17 @@ import A2NodeState
 import A2PeerWire
 import Synchronization
 
-/// Owned by the peer thread.
+/// The peer thread's state for deciding this node's share of the quotas.
 struct Shares {
     var roster: QuotaRoster
     var holders: [Shareholder] = []
     var tableVersion: UInt64?
-    /// By link number: the report in the last heartbeat that counted. Looked up, never iterated.
+    /// By link number: the peer's latest share report that lists any node. Looked up, never iterated.
     var reports: [Int: ShareReport] = [:]
-    /// By node id: when the lease from its last acknowledgement ends. Looked up, never iterated.
+    /// By node id: when the spending lease that this node got from that peer's last acknowledgement ends. Looked up,
+    /// never iterated.
     var promises: [UInt8: Moment] = [:]
-    /// By node id: since when all members have excluded it.
+    /// By node id of a departed node: since when no member has counted it. Its retirement is timed from then.
     var shutOutMilliseconds: [UInt8: Int64] = [:]
     /// The meter state left by the previous process.
     var meters: RecoveredState.Meters
@@ -48,7 +49,8 @@ extension QuotaExchange {
             shares.roster.unbookedRest = unbookedRest(now)
             node.quotas.noteUnbookedUse(steady: now.monotonicMilliseconds)
         }
-        // An operator who restores the only node has accepted the rollback.
+        // A node that never had peers records no loss: an operator who restores the only node has accepted the
+        // rollback.
         if shares.meters == .lostWithLog && replicator.recovery.hadPeers { noteLoss(now) }
         if case .spendingSkipped(let unixMilliseconds) = shares.meters {
             noteLoss(now)
@@ -81,7 +83,8 @@ extension QuotaExchange {
             - QuotaTime.stepMillisecondsMin
     }
 
-    /// A node that cannot spend checks again on every message from a peer.
+    /// Calls `reviewShares` if this node cannot spend, because it is not admitted or has no lease. A peer's message may
+    /// have changed that.
     func reviewSharesIfHindered(_ now: Moment) {
         if !shares.roster.isAdmitted || !hasLease(now) { reviewShares(now) }
     }
@@ -125,7 +128,7 @@ extension QuotaExchange {
     }
 
     private func unbookedRest(_ now: Moment) -> QuotaRest {
-        // The fences reveal the peers' clocks.
+        // Start from the latest known time, including the peers' clocks as their fences show them.
         let latest = replicator.fences.stamps.reduce(latestMilliseconds(now)) { max($0, $1.unixMilliseconds) }
         var rest = rest(since: latest, now)
         rest.leadMilliseconds = 0
@@ -149,7 +152,8 @@ extension QuotaExchange {
             && (ownHolder?.record.forgotMilliseconds ?? 0) == 0
     }
 
-    /// Seeds that have not answered may form a cluster of their own.
+    /// Whether this node and the seeds that it has caught up with are a majority of all seeds and itself. Seeds that
+    /// have not answered may form a cluster of their own.
     private var hasHeardMostSeeds: Bool {
         // Joiners that have dialled this node must not outvote its configured seeds.
         let hasFoundCluster = otherHolders.contains { $0.isAdmitted }
@@ -192,7 +196,8 @@ extension QuotaExchange {
 
     // MARK: isolation
 
-    /// Extends the lease, because a peer has acknowledged the heartbeat sent at `sent`.
+    /// Records that `peer` has acknowledged the heartbeat sent at `sent`, which counts towards this node's spending
+    /// lease for `quota-isolation` from then.
     func notePromise(of peer: PeerIdentity, since sent: Moment, _ now: Moment) {
         guard let report = network.downstream(from: peer.replica).flatMap(report) else { return }
         let length = min(report.isolationMilliseconds, settings.timing.quotaIsolationMilliseconds)

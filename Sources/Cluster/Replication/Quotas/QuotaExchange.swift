@@ -16,7 +16,8 @@ private let partitionsPerTick = Slots.partitionCount / 8
 private let waitingMessagesMax = 4096
 
 final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
-    /// The keys whose clients asked for tokens just before a long script took their partition.
+    /// The keys whose clients asked for tokens just before a long script parked their partition. They are handled once
+    /// the script has ended.
     private var parkedCalls: [DatabaseKey] = []
     let network: PeerNetwork
     let followsStream = true
@@ -26,13 +27,15 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     var shares: Shares
     var copies: QuotaHolders
 
-    /// Keys on which some node is short, and approximate quotas in use, in processing order.
+    /// The keys that need periodic work, in processing order: those on which some node is short of tokens, and
+    /// approximate quotas in use.
     private var listed: [DatabaseKey] = []
     private var dueMilliseconds: Int64 = 0
     private var nextPartition = 0
     /// The position up to which a log sync was last requested.
     private var syncedPosition: UInt64 = 0
-    /// By link number. Each message waits for the frames before its position. Looked up, never iterated.
+    /// By link number, the unsent quota messages. Each waits until the link has sent the backlog up to its position.
+    /// Looked up, never iterated.
     private var outboxes: [Int: [(position: UInt64, message: QuotaMessage)]] = [:]
 
     init(_ replicator: Replicator<Locking>, meters: RecoveredState.Meters) {
@@ -208,7 +211,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
 
     private var withholdsTransfers: Bool { !shares.roster.faults.contains(.sendsTransfersUnsynced) }
 
-    /// Runs `body`, lists the key, and requests tokens if that is due.
+    /// Adds the key to `listed`, runs `body` on its quota, and then asks other nodes for tokens if that is due.
     private func pursue<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {
         let patience = 400 + 2 * (network.peers.compactMap(\.roundTripMilliseconds).max().map { min($0, 2000) } ?? 0)
         return withQuota(key, now) { quota in
@@ -279,7 +282,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         network.upstreams.first { $0.peer?.node == node }
     }
 
-    /// A message is dropped if there is no link or no room; the request then times out.
+    /// Queues a message for `receiver`, to be sent after the frames written so far. It is dropped if there is no link
+    /// or no room; the request then times out.
     private func post(_ message: QuotaMessage, to receiver: UInt8) {
         guard let link = upstream(to: receiver), (outboxes[link.number]?.count ?? 0) < waitingMessagesMax else {
             return
@@ -296,7 +300,8 @@ extension Executor {
         return partitions[partition].hasQuotaLedgers
     }
 
-    /// Locks a partition and commits the writes of `body`. A change of shares is sent to peers only once it is durable.
+    /// Locks a partition and commits the writes of `body`. If `withholds` is true, writes that change shares are sent
+    /// to peers only once they are durable.
     fileprivate mutating func holdingQuotas<Result>(
         _ index: Int, withholds: Bool = true, _ body: (UnsafeMutablePointer<Partition>) -> Result
     ) -> Result {

@@ -10,10 +10,11 @@ import A2PeerWire
 struct QuotaHolders {
     private struct Known {
         var incarnation: UInt128?
-        /// The member's latest holding. Its holdings arrive on both links, in no common order.
+        /// The holding that the member last announced in its stream. `asked` has the partitions of the last holding
+        /// that it sent as a question. They are kept apart because they arrive on different links, in no common order.
         var announced: Holding?
         var asked = PartitionSet()
-        /// The partitions of the node's former directories.
+        /// The partitions that the node held in its former data directories; all if that is unknown.
         var former = PartitionSet.all
         var loss: QuotaRest?
 

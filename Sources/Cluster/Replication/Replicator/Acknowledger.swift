@@ -1,4 +1,5 @@
-/// Acknowledgements: sends how far each peer's backlog has been applied here, and records the peers' for WAIT.
+/// Acknowledgements: tells each peer how far its backlog has been applied here, and records the peers' acknowledgements
+/// for WAIT.
 ///
 /// A downstream acknowledges after a heartbeat, after a sync of its log, and on request.
 import A2Backlog
@@ -17,7 +18,7 @@ struct Acknowledger {
     /// When replication last saw a blocked client, on the monotonic clock.
     var waitersMilliseconds = Int64.min
 
-    /// The least time between two requests while no client waits.
+    /// The least time between two requests for an acknowledgement on a link, while no client waits.
     private static let requestMilliseconds: Int64 = 50
     private static let waitersMillisecondsMax: Int64 = 2000
 
@@ -47,7 +48,8 @@ struct Acknowledger {
         network.counters.throttledMilliseconds += pause
     }
 
-    /// Call after sending frames or a position.
+    /// Asks the peer to acknowledge what it has been sent, if a client waits or the last request is old enough. Call
+    /// after sending frames or a position.
     func requestIfDue(on link: PeerLink, _ now: Moment) {
         guard link.sending.cursor > link.sending.requestedPosition, !link.sending.owesPosition else { return }
         let isRested = link.sending.requestedMilliseconds <= now.monotonicMilliseconds - Self.requestMilliseconds

@@ -28,7 +28,8 @@ struct OutgoingFrame {
 final class IncomingFrame {
     private var pending = ByteBuffer(capacity: 16)
 
-    /// Passes any pending bytes plus these to `take`, which returns how many of them formed complete frames.
+    /// Passes any pending bytes plus these to `take`, and keeps the rest. `take` returns how many bytes formed complete
+    /// frames, or nil if the link must close; the result is then false.
     func receive(_ bytes: ByteView, _ take: (ByteView) -> Int?) -> Bool {
         if pending.isEmpty {
             guard let taken = take(bytes) else { return false }

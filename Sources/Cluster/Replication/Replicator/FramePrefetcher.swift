@@ -6,7 +6,7 @@ import A2Keyspace
 import A2PeerWire
 
 struct FramePrefetcher {
-    /// The bytes of the stream that follow the frames prefetched so far.
+    /// The number of bytes at the end of the input whose frames have not been prefetched yet.
     private var unseenByteCount = Int.max
 
     /// Call before each frame, with the stream from that frame on. Invalid input is left to the caller's own decoding.

@@ -1,5 +1,5 @@
-/// The causal delivery buffer: frames that arrived before an earlier frame of their origin, or before something that
-/// their cut declares stable. They wait here, per origin in stamp order, until that arrives by frame or state transfer.
+/// The causal delivery buffer: frames that arrived before an earlier frame of their origin, or before a write that
+/// their stable cut covers. They wait here, per origin in stamp order, until that arrives by frame or state transfer.
 /// If an origin's first frame cannot be applied no later one can, so only the first is retried.
 ///
 /// The frames of a transaction that spans partitions are also ordered. One that removes something waits for the held
@@ -7,8 +7,8 @@
 /// up.
 ///
 /// The buffer is bounded. A frame that does not fit is dropped, and its partition is fetched from its origin as a
-/// state. Half of the room is for partitions whose state is on its way: a frame dropped there requires yet another state,
-/// so under steady writes a full buffer would keep them from ever catching up.
+/// state. Half of the room is for partitions whose state is on its way: a frame dropped there requires yet another
+/// state, so under steady writes a full buffer would keep them from ever catching up.
 import A2Base
 import A2CRDT
 import A2PeerWire
@@ -77,7 +77,8 @@ struct HeldFrames {
         return count
     }
 
-    /// Returns false if there is no room.
+    /// Holds a frame, unless it is held already. Returns false if there is no room: the limit is `bytesMax` if the
+    /// partition `awaitsState`, and otherwise half of it.
     mutating func insert(_ bytes: ByteView, _ header: FrameHeader, bytesMax: Int, awaitsState: Bool) -> Bool {
         let stamp = header.stamp
         let origin = header.origin
@@ -205,7 +206,7 @@ struct HeldFrames {
         grouped.removeAll { $0.origin == origin }
     }
 
-    /// Call `advanceBarrier` afterwards.
+    /// Drops all held frames of the partition. Call `advanceBarrier` afterwards.
     mutating func removeAll(partition: Int) { retry(partition: partition) { _ in true } }
 
     private mutating func change(_ origin: Replica, by amount: Int) {

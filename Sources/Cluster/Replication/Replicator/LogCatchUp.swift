@@ -92,7 +92,8 @@ final class LogCatchUp {
                 + "from the log in \(took) ms")
     }
 
-    /// Returns false if the log cannot serve the peer any more.
+    /// Takes the result of a log read as the next chunk to send. Returns false if the log cannot serve the peer any
+    /// more.
     func finishRead(_ outcome: LogReadOutcome, _ link: PeerLink) -> Bool {
         guard exchange(&isReading, with: false) else { return true }
         switch outcome {

@@ -35,7 +35,8 @@ struct LaneRules {
 private final class Lane<Locking: PartitionLocking> {
     var executor: Executor<Locking>
     private var frames = ByteBuffer()
-    /// The byte ranges in the batch of this lane's frames, and of those that it has left to the peer thread.
+    /// The byte ranges in the batch of this lane's frames. `left` has those of the frames that it has left to the peer
+    /// thread.
     private var places: [Range<Int>] = []
     private(set) var left: [Range<Int>] = []
 
@@ -102,7 +103,8 @@ final class ParallelMerge<Locking: PartitionLocking> {
         self.framesPerLaneMin = framesPerLaneMin
     }
 
-    /// Nil, with nothing merged, unless the batch has enough frames and partitions for two lanes.
+    /// Merges the batch's whole frames in lanes. Returns nil, with nothing merged, if the batch is too long or has too
+    /// few frames or partitions for two lanes.
     func merge(_ batch: ByteView, beside main: borrowing Executor<Locking>, rules: () -> LaneRules) -> Outcome? {
         var partitions = PartitionSet()
         var frameCount = 0

@@ -89,7 +89,8 @@ struct RegionRelay {
 
     // MARK: The relay and the target
 
-    /// Call for each message of frames.
+    /// On a relay: passes these frames on to the targets that the origin has named for them, if any. Call for each
+    /// received message of frames.
     func forward(_ frames: ByteView, position: UInt64, from link: PeerLink) {
         guard !link.relayInbox.targets.isEmpty, let origin = link.peerReplica else { return }
         let message = RelayedFrames(origin: origin, position: position, frames: frames.array)

@@ -7,18 +7,18 @@ import A2Base
 struct RepairPlan {
     struct Need {
         let partition: Int
-        /// The link whose peer has it.
+        /// The number of the link whose peer has the missing writes.
         let link: Int
         /// The peer's writes, as far as known. Empty if its stream has a gap whose extent only its state can show.
         var wanted: VersionVector
-        /// The peer's own writes are missing, so its heartbeats cannot be accepted yet.
+        /// The missing writes include the peer's own, so its heartbeats cannot be accepted yet.
         var isOfOrigin: Bool
         /// Do not request before this time: the writes may still arrive as frames.
         var dueMilliseconds: Int64
         var request: UInt64?
         /// More writes went missing while the request was outstanding.
         var isRenewed = false
-        /// The size of its last state, if that did not fit into memory.
+        /// The memory that the partition's last received state needed, if it did not fit; otherwise 0.
         var lackingBytes = 0
     }
 
@@ -33,7 +33,8 @@ struct RepairPlan {
     var isEmpty: Bool { needs.isEmpty }
     var unmergedBytes: Int { needs.reduce(0) { $0 + $1.lackingBytes } }
 
-    /// `renews`: an outstanding request may predate this gap, so request again.
+    /// Adds a need, or merges it into the one for the same partition and link. With `renews`, a request that is
+    /// outstanding is repeated after its answer, because it may predate this gap.
     mutating func insert(_ need: Need, renews: Bool = true) {
         let position = place(partition: need.partition, link: need.link)
         guard position < needs.count, needs[position].partition == need.partition, needs[position].link == need.link
@@ -67,7 +68,7 @@ struct RepairPlan {
         needs.contains { $0.link == link && (!ofOrigin || $0.isOfOrigin) && !ignored.contains($0.partition) }
     }
 
-    /// Without `link`: from any peer.
+    /// Whether the partition's state is needed from the peer on `link`, or from any peer if `link` is nil.
     func isNeeded(partition: Int, link: Int? = nil) -> Bool {
         needs.contains { $0.partition == partition && $0.link == (link ?? $0.link) }
     }
@@ -79,7 +80,9 @@ struct RepairPlan {
 
     func count(link: Int) -> Int { needs.count { $0.link == link } }
 
-    /// The needs that may be requested now, which are marked as outstanding. One pass, because there may be hundreds.
+    /// Marks the needs that may be requested now as outstanding, and returns them. Only links for which `isOpen` holds
+    /// are used. A need that `isCovered` is removed; one that `isAhead` of the clock or `isComing` as frames is
+    /// postponed. One pass, because there may be hundreds.
     mutating func takeDue(
         nowMilliseconds: Int64, isOpen: (Int) -> Bool, isCovered: (Need) -> Bool, isAhead: (Need) -> Bool,
         isComing: (Need) -> Bool
@@ -134,12 +137,14 @@ struct RepairPlan {
         return free
     }
 
-    /// When the next need becomes due. Needs already due are waiting for outstanding requests.
+    /// The earliest future time at which a need becomes due; nil if there is none. Needs that are already due are left
+    /// out, because they wait for outstanding requests.
     func nextDueMilliseconds(after nowMilliseconds: Int64) -> Int64? {
         needs.lazy.filter { $0.request == nil && $0.dueMilliseconds > nowMilliseconds }.map(\.dueMilliseconds).min()
     }
 
-    /// Call after joining the requested state. Returns the partition.
+    /// Removes the need whose requested state has been joined, or makes it due again if it was renewed. Returns its
+    /// partition; nil for an unknown request.
     mutating func finish(request: UInt64, link: Int) -> Int? {
         guard let index = needs.firstIndex(where: { $0.request == request && $0.link == link }) else { return nil }
         let partition = needs[index].partition
@@ -153,7 +158,8 @@ struct RepairPlan {
         return partition
     }
 
-    /// Call if the received state could not be joined yet.
+    /// Makes the need due again at `milliseconds`. Call if the received state could not be joined yet; `lackingBytes`
+    /// is set if memory was the reason.
     mutating func postpone(request: UInt64, link: Int, until milliseconds: Int64, lackingBytes: Int = 0) {
         guard let index = needs.firstIndex(where: { $0.request == request && $0.link == link }) else { return }
         needs[index].request = nil
@@ -168,7 +174,7 @@ struct RepairPlan {
 
     mutating func removeAll(partition: Int) { needs.removeAll { $0.partition == partition } }
 
-    /// The peer does not hold the partition.
+    /// Drops the need of this request. Call when the peer answers that it does not hold the partition.
     mutating func cancel(request: UInt64, link: Int) { needs.removeAll { $0.request == request && $0.link == link } }
 
     mutating func removeAll(link: Int) { needs.removeAll { $0.link == link } }

@@ -60,7 +60,7 @@ extension Replicator {
 
     private func trustClockAgain(_ now: Moment) {
         guard clock.trustAgain() else { return }
-        // If the peers have confirmed a jump, the lease has not followed it yet.
+        // Renew the clock lease: if the peers have confirmed a jump of the clock, the lease has not followed it yet.
         node.backlog.log?.isClockRefused.store(false, ordering: .releasing)
         node.backlog.log?.reserve(unixMilliseconds: now.unixMilliseconds)
         node[gate: .clock] = nil
@@ -88,7 +88,7 @@ struct ClockWatch {
 
     var isRefused: Bool { trust == .refused }
 
-    /// Returns whether the suspicion is new.
+    /// Marks a trusted clock as suspected, and returns true. Does nothing if it is already suspected or refused.
     mutating func suspect() -> Bool {
         guard trust == .trusted else { return false }
         trust = .suspected
@@ -97,7 +97,7 @@ struct ClockWatch {
 
     mutating func refuse() { trust = .refused }
 
-    /// Returns whether the clock had closed the write gate.
+    /// Marks the clock as trusted. Returns whether it was refused before, so that it had closed the write gate.
     mutating func trustAgain() -> Bool {
         defer { trust = .trusted }
         return isRefused

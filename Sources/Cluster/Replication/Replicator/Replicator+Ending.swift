@@ -15,13 +15,13 @@ struct FinalDelivery {
 }
 
 extension Replicator {
-    /// Call once clients can no longer write.
+    /// Begins the final delivery of this node's writes to its peers. Call once clients can no longer write.
     func startHandOver(_ now: Moment) {
         // A node that is still recovering its own writes has accepted none in this run.
         handOver = FinalDelivery(
             position: recovery.isAsking ? 0 : node.backlog.end,
             deadlineMilliseconds: now.monotonicMilliseconds + settings.timing.handOverMilliseconds)
-        // Peers answer a heartbeat at once.
+        // Send a heartbeat, because peers acknowledge one at once.
         beat(now)
     }
 

@@ -17,7 +17,8 @@ extension Replicator {
         // The peer makes a heartbeat within one interval after it has sent the one before.
         let earliest = link.receiving.lastBeat?.sentMilliseconds ?? link.openedMilliseconds
         var made = min(sent, earliest + heartbeatIntervalMilliseconds)
-        // A fence tells the exact time, unless it is ahead of the peer's clock, or stands still.
+        // The heartbeat's fence gives the exact time at which it was made, unless the fence is ahead of the peer's
+        // clock or is not advancing.
         let waited = sentUnixMilliseconds - Stamp(tick: heartbeat.fenceTick, replica: peer).unixMilliseconds
         if heartbeat.fenceTick > 0, waited >= 0 { made = min(sent, max(sent - waited, earliest)) }
         link.receiving.lastBeat = (made, sent)
@@ -52,7 +53,8 @@ extension Replicator {
 }
 
 extension PeerLink {
-    /// Call for a message that precedes all frames. It shows the peer's clock without the delay of a queue.
+    /// Records the peer's wall clock as the baseline for the delay of its heartbeats. Call for a message that precedes
+    /// all frames, because it has waited in no queue.
     func noteFirstClockReading(unixMilliseconds: Int64, _ now: Moment) {
         _ = receiving.heartbeatDelay.note(unixMilliseconds: unixMilliseconds, now)
         receiving.clockLeadMillisecondsMax = min(max(unixMilliseconds, 0), 1 << 44) - openedMilliseconds

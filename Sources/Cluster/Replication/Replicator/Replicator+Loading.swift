@@ -31,7 +31,8 @@ struct Loading {
 }
 
 extension Replicator {
-    /// Called if the disk has no cluster id.
+    /// Founds a cluster if the node has data or no peers to ask, and otherwise begins to wait for one. Call at startup
+    /// if the disk has no cluster id.
     func startWaiting(_ now: Moment) {
         if loading.hasStaleData {
             return giveUpCluster(because: "it stopped while it was discarding the data of a former cluster", now)
@@ -113,7 +114,8 @@ extension Replicator {
     private func join(_ cluster: ClusterID, as id: UInt8, _ promises: [NodeIDHolder], _ now: Moment) {
         network.formation.join(cluster)
         network.nodeIDs = NodeIDAssignment(promises: promises.filter { $0.nodeID != id })
-        // A clean stop while waiting says nothing about the writes of an earlier directory with this id.
+        // Do not trust the disk to have all writes of this node id: a clean stop while waiting says nothing about an
+        // earlier directory with the same id.
         recovery.doubtDisk()
         node.id = id
         takeName(Replica(node: id))
@@ -122,7 +124,8 @@ extension Replicator {
         log(.notice, "joining cluster \(cluster) as node \(id): loading its data from the peers")
     }
 
-    /// The node waits again, as a new incarnation and without data. Only a node that has no writes of its own does this.
+    /// Abandons the cluster: the node discards its data, and waits for a cluster again as a new incarnation. Call only
+    /// on a node that has no writes of its own.
     func giveUpCluster(because reason: String, _ now: Moment) {
         log(
             .warning,
@@ -149,7 +152,8 @@ extension Replicator {
         network.notify(.statusChanged)
     }
 
-    /// A2.INIT.
+    /// Handles A2.INIT: a waiting node founds a cluster unless a member answers one more poll. A joiner that has no
+    /// peer to load from first gives up its cluster.
     func initialize(_ now: Moment) {
         if network.formation.isJoining, !hasCompletePeer, loading.phase == .untold {
             giveUpCluster(because: "A2.INIT", now)

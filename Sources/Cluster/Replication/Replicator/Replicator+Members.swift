@@ -7,7 +7,7 @@ import A2NodeState
 import A2PeerWire
 
 extension Replicator {
-    /// The replicas that each peer has announced as counted.
+    /// For each linked peer, the replicas that it *counts*: those whose progress its stable cut waits for.
     var announcements: [CountAnnouncement] {
         network.links.compactMap { link in
             guard link.isEstablished, !link.isUpstream, let peer = link.peer else { return nil }
@@ -15,10 +15,11 @@ extension Replicator {
         }
     }
 
-    /// The replicas that this node announces as counted.
+    /// The replicas whose progress this node's stable cut waits for, as it announces them to peers.
     var ownCounted: [Replica] { network.members.counted(own: replica, unfinished: departures.unfinished) }
 
-    /// The cut waits for the replicas that this node counts, and for those that any of them counts.
+    /// Recomputes the replicas that the stable cut waits for: those that this node counts, and those that any of them
+    /// counts.
     func recount() {
         var counted = network.members.countedByAny(own: replica, counted: ownCounted, announced: announcements)
         if faults.contains(.countsReachableOnly) {
@@ -141,7 +142,8 @@ extension Replicator {
                 probe("a leave waits for a member that is loading")
                 continue
             }
-            // The report makes the member fetch the writes of third nodes that it cannot reach.
+            // Send this node's version vectors too, so that the member fetches from here the writes of third nodes that
+            // it cannot reach.
             for upstream in network.upstreams where upstream.peerReplica == link.peerReplica { sendVersions(upstream) }
         }
         return false

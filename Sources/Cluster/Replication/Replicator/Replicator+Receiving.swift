@@ -49,7 +49,8 @@ extension Replicator {
         noteProgress(link, now)
     }
 
-    /// Returns the number of bytes consumed; nil if the link must close.
+    /// Merges or holds the whole frames at the start of `bytes`, in parallel if possible. Returns the number of bytes
+    /// consumed; nil if the link must close.
     private func acceptBatch(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
         if node.memory.isFullOfMerges { executor.evictForPeers() }
         let fetch = node.memory.hasTier ? executor.fetchColdValues(forFrames: bytes) : nil
@@ -119,7 +120,8 @@ extension Replicator {
     /// replaced by that of a base.
     func mayStage(in partition: Int) -> Bool { network.holdings.own[partition].takesClients }
 
-    /// Nil if the frame is postponed.
+    /// Merges one frame. Returns nil if it is postponed to a later turn, which also postpones the partition's later
+    /// frames.
     @inline(always)
     private func merge(_ header: FrameHeader, records: ByteView, bytes: ByteView, link: Int) -> MergeOutcome? {
         if postponed.contains(header.partition) { return nil }
@@ -260,7 +262,8 @@ extension Replicator {
         return true
     }
 
-    /// The checksum is right, so the frame would be the same on every attempt. Its author's state has the write too.
+    /// Reports a frame that cannot be decoded, in the health state and at most every ten seconds in the log. Its
+    /// checksum is right, so resending would not help; the write has to come from its author's state.
     @inline(never)
     private func noteUndecodable(_ write: Culprit?, of author: Replica, _ now: Moment) {
         probe("a frame cannot be decoded")
@@ -306,7 +309,7 @@ extension Replicator {
         }
     }
 
-    /// Retries a partition's held frames, since a dependency may have arrived.
+    /// Tries again to apply a partition's held frames. Call when a write that they wait for may have arrived.
     func retry(_ partition: Int, _ now: Moment) {
         guard !held.isEmpty(partition: partition) else { return }
         retryHeldFrames(partition, now)
@@ -335,7 +338,7 @@ extension Replicator {
                     network.counters.framesApplied &+= 1
                     return true
                 case .duplicate: return true
-                // Drop it and fetch its origin's state instead.
+                // Drop the frame, and fetch the partition's state from the frame's origin instead.
                 case .malformed:
                     noteUndecodable(
                         .write(partition: partition, stamp: frame.header.stamp), of: frame.header.origin, now)
@@ -361,6 +364,7 @@ extension Replicator {
             || repair.isNeeded(link: link.number, ofOrigin: true, except: filling)
     }
 
+    /// If none of the peer's own writes is missing, advances the applied position and accepts a deferred heartbeat.
     /// Call after anything that may have filled a link's last gap.
     func noteProgress(_ link: PeerLink, _ now: Moment) {
         guard !hasHoles(link) else { return }

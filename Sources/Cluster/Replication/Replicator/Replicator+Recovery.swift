@@ -21,7 +21,8 @@ extension Replicator {
         network.formation.isMember && (!recovery.isAsking || recovery.isWhole) && network.runs.kept.copy == nil
     }
 
-    /// Closed while the node has no cluster, and until it is sure of its own earlier writes.
+    /// The error with which writes are rejected while the node has no cluster, and until it is sure of its own earlier
+    /// writes. Nil while the gate is open.
     var recoveryGate: WriteGate? {
         get { node[gate: .recovery] }
         set { node[gate: .recovery] = newValue }
@@ -32,15 +33,16 @@ extension Replicator {
         recoveryGate = .recovering
     }
 
-    /// Another process runs under this replica id, perhaps on the original of this data directory. Its writes are not
-    /// on this disk, even if the disk is marked as complete.
+    /// Stops trusting the disk and the spare ids. Call when another process runs under this replica id, perhaps on the
+    /// original of this data directory: its writes are not on this disk, even if the disk is marked as complete.
     func noteDuplicate() {
         guard recovery.isAsking else { return }
         recovery.doubtDisk()
         spares.discardAll()
     }
 
-    /// The original of a copy may have used the spare ids.
+    /// Marks the data directory as a copy and its data as outdated. Also discards the spare replica ids, which the
+    /// original may have used.
     func distrustDirectory() {
         network.markAsCopy()
         node.cluster.routing.isOutdated.store(true, ordering: .relaxed)
@@ -60,7 +62,8 @@ extension Replicator {
             because: "the data directory of this node was rolled back: \(peer.logName) has later writes of it")
     }
 
-    /// The other process with this id is gone, and the peer that knew it is about to report its writes.
+    /// Restarts the wait for the peers' answers. Call when the other process with this id is gone, because the peer
+    /// that knew it is about to report its writes.
     func askAgain(_ now: Moment) {
         recovery.wait(until: now.monotonicMilliseconds + settings.timing.recoveryMilliseconds)
     }
@@ -92,7 +95,8 @@ extension Replicator {
         }
     }
 
-    /// A node with a complete disk only needs to learn whether it was replaced or expelled meanwhile.
+    /// Whether the node may stop waiting for silent peers. One with a complete disk stops before the deadline, because
+    /// it only needs to learn whether it was replaced or expelled meanwhile.
     private func hasWaitedEnough(_ now: Moment) -> Bool {
         let left = recovery.deadlineMilliseconds - now.monotonicMilliseconds
         if left <= 0 || !recovery.isWhole { return left <= 0 }
@@ -104,7 +108,8 @@ extension Replicator {
         recovery.deadlineMilliseconds - now.monotonicMilliseconds <= settings.timing.recoveryMilliseconds * 9 / 10
     }
 
-    /// The dial targets do not cover the members: this node or another may now have the address of one that is down.
+    /// Whether this node has caught up with every dial target and every member. Both are checked, because a member that
+    /// is down has no target if this node or another now has its address.
     private var haveAllTold: Bool {
         network.targets.allSatisfy { $0.isSelf || network.isDeserted($0) || hasTold($0) }
             && membersWhoHaveNotTold.isEmpty
@@ -157,7 +162,8 @@ extension Replicator {
         }
     }
 
-    /// Whether this node has caught up with the target's peer, and that peer counts it.
+    /// Whether this node has caught up with the target's peer, and that peer has announced that its stable cut waits
+    /// for this node.
     func hasTold(_ target: DialTarget) -> Bool { target.replica.map { hasTold($0) } ?? false }
 
     private func hasTold(_ replica: Replica) -> Bool {
@@ -231,7 +237,7 @@ extension Replicator {
         recovery.prepareOpening()
         checkClock(now)
         if replica == former || node.backlog.log == nil, recovery.open() { recoveryGate = nil }
-        // If the disk had all local writes, so does the stream.
+        // If the disk had all of this node's own writes, the stream has them too, and peers can resume it.
         if recovery.isWhole { return }
         // Writes that came back as states are not in the stream. A peer that resumed at or before their place would
         // accept the next fence without them, so it has to compare version vectors instead.
@@ -240,7 +246,8 @@ extension Replicator {
         for link in network.upstreams { scheduleVersionReport(link) }
     }
 
-    /// The members get some time to give a spare.
+    /// Rejects writes with an error that names the absent members, because no spare replica id was found. It first
+    /// waits one more recovery period, in which a member may give a spare.
     private func reportLackOfSpares(_ now: Moment) {
         guard now.monotonicMilliseconds - settings.timing.recoveryMilliseconds >= recovery.deadlineMilliseconds else {
             return

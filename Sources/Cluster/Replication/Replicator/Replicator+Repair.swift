@@ -47,7 +47,7 @@ extension Replicator {
                     dueMilliseconds: due))
         }
         network.notify(.versionsReported(report, link))
-        // From now on all its writes arrive in its stream.
+        // From now on, all of the peer's own writes arrive in its stream.
         link.receiving.isResumed = true
         finishComparison(link, now)
         noteProgress(link, now)
@@ -82,7 +82,8 @@ extension Replicator {
         return need.wanted.stamps.allSatisfy { $0 <= here[$0.replica] || catchingUp.contains($0.replica) }
     }
 
-    /// Records a gap for a partition in a link's stream. If its end is known, the state of any peer can fill it.
+    /// Records that writes of this partition are missing from the link's stream, so that its state is requested after
+    /// `delay`. If `end`, the last missing stamp, is known, the state of any peer can fill the gap.
     func need(
         _ partition: Int, upTo end: Stamp? = nil, _ link: PeerLink, renews: Bool, _ now: Moment,
         inMilliseconds delay: Int64 = 0
@@ -171,7 +172,8 @@ extension Replicator {
         }
         switch outcome {
         case .ahead:
-            // Treat it like a held frame: request it again until its time has come.
+            // The state has stamps too far ahead of this node's clock. Request it again until the clock has reached
+            // them.
             probe("a state is ahead of the clock")
             network.counters.framesAhead &+= 1
             return postpone(request, link, now)
@@ -207,8 +209,8 @@ extension Replicator {
         link.receiving.stateRequest = nil
     }
 
-    /// Whether a peer's copy can be a base. A complete copy has every write up to any node's cut; a serving one only up
-    /// to its floor.
+    /// Whether a peer's copy can be the base of a filling partition. A complete copy has every write up to any node's
+    /// stable cut; a serving one only up to its floor, which must reach this node's cut.
     private func isBase(_ phase: HoldingPhase, floor: Stamp) -> Bool {
         phase.isComplete || phase == .serving && (floor >= stability.cut || faults.contains(.takesAnyBase))
     }
@@ -244,7 +246,8 @@ extension Replicator {
         }
     }
 
-    /// Once this node has caught up with a peer's version report, the fences in that report hold here too.
+    /// Ends the comparison once this node has all writes of the peer's version report. It then adopts the report's
+    /// fences of third nodes, if the peer had confirmed every partition that this node holds.
     private func finishComparison(_ link: PeerLink, _ now: Moment) {
         guard link.receiving.comparison.isCatchingUp, !repair.isNeeded(link: link.number, ofOrigin: false),
             let known = link.receiving.comparison.finish(), link.receiving.comparison.coversHolding
@@ -261,7 +264,8 @@ extension Replicator {
         adoptsCuts = true
     }
 
-    /// A peer's fences speak only for the partitions that it has confirmed.
+    /// Whether the peer has confirmed every partition that this node holds. Its fences are valid only for the
+    /// partitions that it has confirmed.
     private func hasConfirmedAll(_ link: PeerLink) -> Bool {
         coversOwnPartitions(link.receiving.question.theirs?.confirmed ?? .all)
     }

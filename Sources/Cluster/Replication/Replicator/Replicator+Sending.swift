@@ -14,7 +14,8 @@ extension Replicator {
     /// Call after the handshake. The stream starts at the peer's resume position, or else at the backlog's end.
     func startSending(_ link: PeerLink, resume: UInt64?, _ now: Moment) {
         link.isRemote = link.peer?.region != settings.region
-        // Another run on the same copy may have used the same positions for other entries.
+        // A copied directory resumes no stream, because another run on the same copy may have used the same positions
+        // for other entries.
         let isCopy = recovery.isCopy && !faults.contains(.resumesFromCopy)
         if let resume, !isCopy, resume >= recovery.resumableFrom, resumeStream(link, from: resume, now) {
             link.sending.acknowledged = resume
@@ -58,7 +59,8 @@ extension Replicator {
         if !catchUp.finishRead(outcome, link) { jump(link) }
     }
 
-    /// Frames and states take turns, so that neither starves the other.
+    /// Sends a due heartbeat, one message of frames and one of a state, so that neither starves the other. Returns
+    /// whether any frames or state were sent.
     func send(on link: PeerLink, _ now: Moment) -> Bool {
         guard link.isUpstream else { return false }
         sendHeartbeat(link, now)
@@ -130,7 +132,8 @@ extension Replicator {
         guard isHeartbeatNext(link) || faults.contains(.fenceBeforeFrames), var heartbeat = link.sending.heartbeat
         else { return }
         link.sending.heartbeat = nil
-        // A large value may have delayed it for minutes, and the peer compares clocks by this field.
+        // Set the time when sending: a large value may have delayed the heartbeat for minutes, and the peer compares
+        // clocks by this field.
         heartbeat.unixMilliseconds = now.unixMilliseconds
         heartbeat.counted = ownCounted
         link.send(.heartbeat(heartbeat))
@@ -206,8 +209,9 @@ extension Replicator {
         return hasMessage
     }
 
-    /// Even if the backlog had nothing for the peer, it must learn the new position, for clients that wait for its
-    /// acknowledgement. That is sent once a millisecond at most, and otherwise with a heartbeat.
+    /// Whether to send the stream's position without any frames. The peer must learn it even if the backlog had nothing
+    /// for it, because clients may wait for its acknowledgement. It is sent before a heartbeat, and otherwise at most
+    /// once a millisecond if it is wanted.
     private func maySayPosition(_ link: PeerLink) -> Bool {
         // Recovered own writes are not in the stream, so no peer may resume after them without a version report.
         if recovery.isAsking, !recovery.isWhole {
@@ -227,7 +231,8 @@ extension Replicator {
             || node.cluster.acknowledgements.awaitedPosition > link.sending.filter.sentPosition
     }
 
-    /// The backlog has overrun the peer. It continues from the backlog's end and catches up by state transfer.
+    /// Moves the link's stream to the backlog's end, so that the peer catches up by state transfer. Call when neither
+    /// the backlog nor the log can supply the peer's next frames.
     func jump(_ link: PeerLink) {
         probe("the backlog overruns a peer")
         link.sending.fromLog?.end(link)

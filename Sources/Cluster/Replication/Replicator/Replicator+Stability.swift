@@ -65,7 +65,8 @@ extension Replicator {
         }
     }
 
-    /// A node still recovering its own writes cannot promise that none is outstanding, so it sends no fence (0).
+    /// Raises this node's fence to the current time in all partitions, but not beyond the clock lease. Does nothing
+    /// while the node is recovering its own writes, since it cannot promise that none is outstanding.
     private func raiseFences(_ now: Moment) {
         // A fence advances the clocks of all partitions, so it must not come from an untrusted wall clock.
         if recovery.isAsking || clock.isRefused { return }
@@ -132,7 +133,7 @@ extension Replicator {
         closeDepartures()
     }
 
-    /// Accepts a heartbeat, once none of its sender's writes is missing here.
+    /// Records a heartbeat's fence and progress. Call only once none of its sender's own writes is missing here.
     func take(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
         if heartbeat.fenceTick > 0 { fences.advance(to: Stamp(tick: heartbeat.fenceTick, replica: peer.replica)) }

@@ -8,7 +8,7 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-/// The decision of this file, which the network passes on to the voting thread.
+/// The voting right as decided in this file. The network passes it on to the voting thread.
 final class VotingDecision {
     fileprivate(set) var right = VotingRight.withheld
 }

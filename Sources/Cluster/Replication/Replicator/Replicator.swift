@@ -23,9 +23,10 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var executor: Executor<Locking>
 
     var stability = Stability()
-    /// Per replica, the fence up to which all its frames have been applied here, in all partitions.
+    /// For each replica, the fence up to which all its frames have been applied here, in all partitions.
     var fences = VersionVector()
-    /// The node has or will have peers, so the partitions' cuts come from here.
+    /// The node has or will have peers, so the partitions get their cuts from `stability` instead of settling their
+    /// writes at once.
     var isCounting = false
     /// Cuts or fences have advanced and have not been passed to the partitions yet.
     var adoptsCuts = false
@@ -50,7 +51,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     let parallel: ParallelMerge<Locking>?
     var staged = StagedFrames()
     var held: HeldFrames
-    /// The partitions whose frames are held because they were parked, or because their flush awaits a later turn.
+    /// The partitions whose frames are held because the partition was parked, or because a flush of it awaits a later
+    /// turn.
     var postponed = PartitionSet()
     var flushedBytesInTurn = 0
     var repair = RepairPlan()
@@ -100,9 +102,11 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         pace.start(now)
     }
 
-    /// Called if the disk has a cluster id.
+    /// Resumes the membership of an earlier run, and decides whether to ask the peers for this node's own writes. Call
+    /// at startup if the disk has a cluster id.
     private func resumeMembership(_ now: Moment) {
-        // A restored directory has no member table.
+        // An empty member table does not show that the node was standalone, because a restored directory has none
+        // either.
         let wasStandalone =
             !network.members.replicas.isEmpty && !recovery.isCopy && !recovery.isUnsure && executor.isStandalone
         if recovery.isCopy { distrustDirectory() }
@@ -116,7 +120,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         for entry in network.members.present where entry.node != nodeID {
             network.addTarget(entry.address)
         }
-        // A member has no dial target if this node has taken over its address.
+        // Check the members too, because a member has no dial target if this node has taken over its address.
         let hasPeers = !network.targets.isEmpty || network.members.present.contains { $0.node != nodeID }
         let asks = network.formation.isJoining || hasPeers && (network.hasEverMet || !wasStandalone)
         if asks || network.hasEverMet { startCountingPartitions() }
@@ -274,7 +278,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     private func describeData(_ state: inout HandshakeProfile) {
         state.horizon = horizon
         state.isUnsure = recovery.isUnsure
-        // A node that has left sends its old member table but no data.
+        // List the members only if this node has a fence of another node. The table alone proves no shared history,
+        // because a node that has left sends its old member table but no data.
         if fences.stamps.contains(where: { network.members.current($0.replica)?.node != nodeID })
             || faults.contains(.namesUnheardMembers)
         {

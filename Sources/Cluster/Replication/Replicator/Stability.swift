@@ -55,7 +55,8 @@ public struct Stability: Sendable {
         recompute()
     }
 
-    /// A member has announced which fences it has applied, its own last one among them, and its cut.
+    /// Records a member's announcement of its stable cut and of the fences that it has applied, including its own
+    /// latest, and recomputes the cuts.
     public mutating func note(applied: VersionVector, cut: Stamp, by replica: Replica) {
         guard let index = index(of: replica) else { return }
         members[index].applied.formUnion(applied)
@@ -64,8 +65,8 @@ public struct Stability: Sendable {
         recompute()
     }
 
-    /// Call if the announcement given to `note` came with a fence, so that everything the member wrote before it is
-    /// here.
+    /// Records `applied` in the member's `appliedWithFence`. Call after `note` if the announcement came with a fence,
+    /// so that everything the member wrote before it is here.
     public mutating func confirm(applied: VersionVector, by replica: Replica) {
         guard let index = index(of: replica) else { return }
         members[index].appliedWithFence.formUnion(applied)
@@ -95,7 +96,8 @@ public struct Stability: Sendable {
 
     private func index(of replica: Replica) -> Int? { members.index(of: replica) { $0.replica } }
 
-    /// One pass over both lists, which ascend by replica.
+    /// The lowest fence in `applied` among the counted replicas, as a cut; zero if one of them has no fence there. It
+    /// takes one pass over both lists, which ascend by replica.
     public func lowest(of applied: VersionVector) -> Stamp {
         var lowest = Stamp.distantFuture
         var rest = applied.stamps[...]

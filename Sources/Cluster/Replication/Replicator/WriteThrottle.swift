@@ -44,7 +44,8 @@ struct WriteThrottle {
         periodEndMilliseconds > now.monotonicMilliseconds ? periodEndMilliseconds : .max
     }
 
-    /// The length of a pause that begins now, if one is due.
+    /// The length in milliseconds of a write pause that begins now. Nil if the unsent share is small, or the current
+    /// period already has its pause.
     mutating func pauseMilliseconds(unsentShare: Double, _ now: Moment) -> Int64? {
         guard unsentShare > Self.shareMin, now.monotonicMilliseconds >= periodEndMilliseconds else { return nil }
         periodEndMilliseconds = now.monotonicMilliseconds + Self.periodMilliseconds

@@ -8,8 +8,8 @@ import A2NodeState
 import A2PeerWire
 
 private let reportMilliseconds: Int64 = 100
-/// A peer that was silent for longer than this gets the same time after its return before its lag counts for
-/// ready-lag-seconds.
+/// After a peer has been silent for longer than this, its lag does not count towards ready-lag-seconds until it has
+/// been back for this long.
 private let returnMilliseconds: Int64 = 2000
 
 final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
@@ -67,13 +67,14 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func publish(_ now: Moment) {
-        // An expired report shows that this process was paused. It may never see a silent peer, but its peers have sent
-        // its clients elsewhere.
+        // The last report has expired, so this process was paused. It may never see a peer as silent, but the peers
+        // have sent its clients elsewhere.
         if now.monotonicMilliseconds >= network.counters.expiryMilliseconds {
             seniority = Seniority()
             network.notify(.wasPaused)
         }
-        // Peers count the silence from the last heartbeat, which may be older than the stop.
+        // Let the report expire one heartbeat interval early, because peers count the silence from the last heartbeat,
+        // which may precede the pause.
         let pauseMillisecondsMax = ClusterReport.Peer.silentMillisecondsMax - settings.timing.heartbeatIdleMilliseconds
         network.counters.expiryMilliseconds = now.monotonicMilliseconds + pauseMillisecondsMax
         dueMilliseconds = now.monotonicMilliseconds + reportMilliseconds
@@ -210,7 +211,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         return StreamLag(coveredMilliseconds: min(now.monotonicMilliseconds - age, start))
     }
 
-    /// Why this node has no link to a member.
+    /// Why this node has no link to a member; nil if the reason is unknown, or the member has departed.
     private func reasonWithoutLink(_ entry: MemberEntry) -> String? {
         guard !entry.status.isGone else { return nil }
         if network.policies.isDown(entry.node) { return "A2.LINK has disabled the link" }

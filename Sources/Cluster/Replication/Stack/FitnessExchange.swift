@@ -35,7 +35,8 @@ final class FitnessExchange: PeerProtocol {
         if case .linkEstablished(let link, _) = event { report(on: link, now) }
     }
 
-    /// Call with each status report.
+    /// Sends this node's fitness to the peers if it has changed, and judges whether this node is the one that loses
+    /// packets. Call with each status report.
     func announce(_ fitness: Fitness, _ now: Moment) {
         own = fitness
         let losses = lossesInRegion(now)

@@ -71,7 +71,7 @@ final class HealthExchange: PeerProtocol {
         }
         sent = (number, codes, now.monotonicMilliseconds)
         health.encoded.withView { bytes in
-            // A peer with a full disk does not read this link for hours.
+            // Skip links with much unsent output: a peer with a full disk may not read its link for hours.
             for link in network.upstreams where link.unsentByteCount < settings.bounds.linkOutputBytesMax / 4 {
                 link.send(.health(bytes))
             }

@@ -83,7 +83,7 @@ public final class PeerStack<Locking: PartitionLocking> {
 
     public var hasAllOwnWrites: Bool { replicator.hasAllOwnWrites }
 
-    /// Call once, before anything else.
+    /// Starts the network and replication. Call once, before anything else.
     public func start(_ now: Moment) {
         network.start(now)
         replicator.start(now)
@@ -174,7 +174,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         }
     }
 
-    /// `deliver` is called exactly once.
+    /// Starts a quorum request. `deliver` is called exactly once with its outcome.
     public func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void) {
         quorums.submit(request, now, deliver: deliver)
     }

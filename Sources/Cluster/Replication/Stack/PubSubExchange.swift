@@ -14,7 +14,7 @@ private struct MessageQueue {
     private(set) var messages: ArraySlice<Publication> = []
     private var bytes = 0
 
-    /// Returns false if there is no room.
+    /// Queues the message. Returns false, and drops it, if the queue is full.
     mutating func append(_ message: Publication) -> Bool {
         guard bytes < PeerInterest.messageBytesMax else { return false }
         bytes += message.footprintBytes
@@ -79,7 +79,8 @@ final class PubSubExchange: PeerProtocol {
 
     func tick(_ now: Moment) { passOnNews() }
 
-    /// Filling one link may have queued messages for another.
+    /// Asks for another turn at once if a queued message can be sent, because filling one link may have queued messages
+    /// for another.
     func nextTickMilliseconds(_ now: Moment) -> Int64 {
         let isDue = network.upstreams.contains {
             $0.stream.isEmpty && (queues[$0.number]?.messages.first?.position ?? .max) <= $0.sending.cursor

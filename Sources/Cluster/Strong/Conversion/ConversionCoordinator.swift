@@ -23,7 +23,8 @@ public struct ConversionCoordinator {
 
     public init() {}
 
-    /// Returns whether the report is new, and belongs to the attempt that is under way.
+    /// Records a member's report, which may begin a release or abort the attempt. Returns whether the report is new,
+    /// and belongs to an attempt that is still under way.
     public mutating func take(
         _ report: ConversionReport, from node: UInt8, number: UInt64, state: inout ConversionState, now: Int64
     ) -> Bool {
@@ -48,7 +49,7 @@ public struct ConversionCoordinator {
         return state.isUnderWay
     }
 
-    /// A copier has to send keys again.
+    /// Sets the node's stage back from `done` to `frozen`. Call when that copier has to send keys again.
     mutating func revokeDone(of node: UInt8) {
         if members[node]?.report.stage == .done { members[node]?.report.stage = .frozen }
     }
@@ -115,7 +116,8 @@ public struct ConversionCoordinator {
         }
     }
 
-    /// See `OwnerAnswer.barrier`.
+    /// For each partition, the union of the members' version vectors, once all have reported theirs for this phase.
+    /// Otherwise empty.
     func barrier(in state: ConversionState) -> [VersionVector] {
         let reports = members.values.map(\.report)
         guard hasAllReports, state.phase == .copying || reports.allSatisfy({ $0.stage >= .frozen }),

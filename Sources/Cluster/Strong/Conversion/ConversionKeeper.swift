@@ -11,7 +11,7 @@ public struct ConversionKeeper {
         let ticket: UInt64
         var order: ConversionOrder
         var isOrdered: Bool
-        /// When it began, or was last seen to be under way with all members.
+        /// When the request began, or its conversion was last seen to be under way with all members.
         var sinceMilliseconds: Int64
     }
 

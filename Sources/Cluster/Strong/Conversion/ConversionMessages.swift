@@ -22,12 +22,12 @@ public struct ConversionState: Equatable, Sendable {
         case returned
     }
 
-    /// See `ConversionOrder.attempt`.
+    /// The number of the latest attempt: 0 is the adoption, and each RELEASE has a higher number.
     public var attempt = 0
     public var phase = Phase.serving
-    /// The node that copies each partition; empty until all members have reported.
+    /// For each partition, the node that copies it; empty until all members have reported.
     public var copiers: [UInt8] = []
-    /// Why the attempt was aborted.
+    /// Why the attempt was aborted; empty if it was not.
     public var failure = ""
 
     public init() {}
@@ -62,7 +62,7 @@ public struct ConversionState: Equatable, Sendable {
 /// but the log.
 public struct ConversionReport {
     public enum Stage: UInt8, Comparable {
-        /// This process has had no answer yet.
+        /// This process has had no answer from the owner yet.
         case new
         case copying, caughtUp
         /// The member makes no further write to the CRDT keys, and has the earlier ones on its disk.
@@ -119,7 +119,7 @@ public struct FeedRequest {
     /// The number of batches that the reader has received, so that a retry gets the same one.
     public var sequence = 0
     public var includesChanges = true
-    /// Keys that the reader needs whole.
+    /// Keys of which the reader got a change that it cannot apply, so that it needs a whole copy.
     public var missing: [[UInt8]] = []
 
     public init(reader: UInt64) { self.reader = reader }

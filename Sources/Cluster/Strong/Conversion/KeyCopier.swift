@@ -7,7 +7,7 @@ import A2NodeState
 
 public struct CopyBatch: Sendable {
     public var copies: [KeyCopy] = []
-    /// The target's clock has to pass the source's, because the names of list elements contain stamps.
+    /// The source's clock. The target's clock has to pass it, because the names of list elements contain stamps.
     public var tick: UInt64 = 0
     /// With this batch, the target has every write that was made before the batch was read.
     public var isDrained = false
@@ -32,7 +32,8 @@ public struct CopyBatch: Sendable {
         copies = (0..<reader.count()).map { _ in KeyCopy(reading: &reader) }
     }
 
-    /// Writes one of its copies. See `KeyCopy.write`.
+    /// Writes one copy of this batch, after raising the partition's clock to `tick`. Returns false if the copy changes
+    /// a collection that is missing here, which then has to be copied whole.
     public func write(_ copy: KeyCopy, database: Int, in visit: PartitionVisit) -> Bool {
         visit.partition.pointee.causal.raiseFence(tick: tick)
         return copy.key.name.withView { copy.write(to: visit.key($0, database: database)) }
@@ -42,7 +43,7 @@ public struct CopyBatch: Sendable {
 public final class KeyCopier {
     public let feed: KeyFeed
     private let database: Int
-    /// Large collections with unread slices.
+    /// The large collections that have been read only in part, each with the position of its next slice.
     private var unfinished: [WaitedKey: CellPosition] = [:]
     private var batch = CopyBatch()
     private var batchBytes = 0
@@ -65,7 +66,8 @@ public final class KeyCopier {
         for name in names { feed.changes.note(WaitedKey(database: database, name: name)) }
     }
 
-    /// Without `includesChanges` each key is read once, and the changes wait.
+    /// Reads the next batch: keys from the walk, and then changes made since. Without `includesChanges` each key is
+    /// read once, and the changes stay queued for a later call.
     public func next(includesChanges: Bool, nowMilliseconds: Int64, source: KeyFeed.Source) -> CopyBatch {
         batchBytes = 0
         while batchBytes < Self.batchBytesMax, !isWalked {

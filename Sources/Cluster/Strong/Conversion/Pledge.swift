@@ -20,7 +20,7 @@ public struct Pledge {
     }
 
     private var stage = Stage.preparing
-    /// For a mutation test.
+    /// Whether the report waits for the log's sync. False only in a test that shows that this rule is needed.
     public let awaitsDisk: Bool
 
     public init(awaitsDisk: Bool) { self.awaitsDisk = awaitsDisk }

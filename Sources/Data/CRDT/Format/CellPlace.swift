@@ -100,7 +100,8 @@ extension ByteBuffer {
     /// The next place will have the long form, so that a reader can begin there.
     public mutating func forgetLastPlace() { bookmark = -1 }
 
-    /// Writes into reserved room, and returns the end.
+    /// Encodes the place at `start`, which must point into reserved capacity. Returns the address after the last byte
+    /// written; the caller commits the bytes.
     @inline(always)
     mutating func write(_ place: CellPlace, at start: UnsafeMutablePointer<UInt8>) -> UnsafeMutablePointer<UInt8> {
         var out = start
@@ -187,7 +188,7 @@ public struct DatabaseKey: Hashable, Comparable, Sendable {
     public var part = CellPlace.Part.element
     public var element: [UInt8] = []
 
-    /// The value of a key.
+    /// The place of the string value under `key`.
     public init(database: Int, key: [UInt8]) {
         self.database = database
         self.key = key
@@ -211,7 +212,7 @@ public struct DatabaseKey: Hashable, Comparable, Sendable {
         }
     }
 
-    /// The collection that this is a part of; nil for a key's own value.
+    /// The place of the whole collection that this place belongs to; nil for the place of a string.
     public var collection: DatabaseKey? {
         if type == .string { return nil }
         var whole = self

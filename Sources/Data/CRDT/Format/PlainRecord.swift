@@ -10,7 +10,8 @@ public struct PlainRecord {
         public let sum: Int64
     }
 
-    /// Enough for all but the largest clusters.
+    /// The most counter resets that a plain record can hold, one per replica. It is enough for all but the largest
+    /// clusters.
     public static let resetsMax = 4
 
     public private(set) var place: CellPlace
@@ -28,7 +29,7 @@ public struct PlainRecord {
     /// The run's whole sum, this frame included.
     public private(set) var runSum: Int64 = 0
     public var lifetime: LifetimeChange?
-    /// Another replica's EXPIRE that this one replaces; zero for none.
+    /// The stamp of another replica's EXPIRE that this record replaces; zero for none.
     public private(set) var replacedExpire = Stamp.zero
     public private(set) var resetCount = 0
     private var resets = InlineArray<4, Reset>(repeating: Reset(dot: .zero, sum: 0))
@@ -79,7 +80,8 @@ public struct PlainRecord {
         return true
     }
 
-    /// Applies the record's lifetime field and its birth, after its clear. Returns false where the marks have no room.
+    /// Applies the record's lifetime change to `marks`, and adds a birth mark if the record creates the key by an
+    /// increment. Call after applying the record's clear. Returns false if `marks` has no room for the new mark.
     public func apply(to marks: inout CompactLifetime, stamp: Stamp, cut: Stamp) -> Bool {
         var change = LifetimeChange()
         if let lifetime {
@@ -95,7 +97,8 @@ public struct PlainRecord {
 // MARK: encoding
 
 extension PlainRecord {
-    /// Decodes the next record. Returns nil for any other shape, and leaves the reader unusable.
+    /// Decodes the next record. Returns nil if it is not a plain record; the reader is then at an undefined position
+    /// and must not be used further.
     @inline(__always)
     public init?(_ reader: inout ByteReader) {
         let flags = RecordCodec.Flags(rawValue: reader.byte()).subtracting(.database)
@@ -128,7 +131,8 @@ extension PlainRecord {
         guard reader.isValid else { return nil }
     }
 
-    /// The place of the first record, if that is a plain one. Another shape may give nil, or any place.
+    /// The place of the first record, if that record is plain. For any other record the result is nil or an arbitrary
+    /// place.
     public static func firstPlace(in records: ByteView) -> CellPlace? {
         var reader = ByteReader(records)
         _ = reader.byte()
@@ -168,7 +172,8 @@ extension PlainRecord {
         return true
     }
 
-    /// With `hasPatches`, the caller appends the patches next.
+    /// Encodes the record into `out`. With `hasPatches` the patches flag is set, and the caller must append the patches
+    /// next.
     @inline(__always)
     public func append(to out: inout ByteBuffer, hasPatches: Bool = false) {
         var flags: RecordCodec.Flags = []

@@ -54,7 +54,8 @@ public enum RecordCodec {
         static let packs = Extra(rawValue: 128)
     }
 
-    /// Shares the field's first byte with `LifetimeMark.Flags`.
+    /// Flags for the optional parts of a record's lifetime field. They share the field's first byte with
+    /// `LifetimeMark.Flags`.
     enum LifetimeField {
         static let life: UInt8 = 32
         static let removals: UInt8 = 64
@@ -97,7 +98,7 @@ public enum RecordCodec {
         out.append(UInt8(truncatingIfNeeded: database))
     }
 
-    /// The records of flushes precede those of keys.
+    /// Whether the first of these records is a FLUSHDB. In a frame, FLUSHDB records precede the records of keys.
     @inline(__always)
     public static func beginsWithFlush(_ records: ByteView) -> Bool {
         !records.isEmpty && records[0] == Flags.database.rawValue
@@ -193,7 +194,7 @@ public enum RecordCodec {
         out.append(varint: deadline == Lifetime.never ? 0 : UInt64(max(deadline, 0)) + 1)
     }
 
-    /// The caller appends the removals and the horizon next.
+    /// Encodes the start of a record's lifetime field. The caller must append the removals and the horizon next.
     static func append(_ change: LifetimeChange, removalCount: Int, hasHorizon: Bool, to out: inout ByteBuffer) {
         out.append(
             change.flags.rawValue | (change.life.isZero ? 0 : LifetimeField.life)

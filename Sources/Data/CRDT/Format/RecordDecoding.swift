@@ -9,7 +9,8 @@ extension RecordCodec {
         return decode(&reader, sharing: &names)
     }
 
-    /// Shares key names between records, for callers that retain a frame's records.
+    /// Like `decode(_:)`, but records of the same key share one copy of its name through `names`. This saves memory for
+    /// callers that retain a frame's records.
     public static func decode(_ reader: inout ByteReader, sharing names: inout SharedKeyNames) -> Record? {
         let flags = Flags(rawValue: reader.byte())
         if flags == .database {
@@ -44,7 +45,8 @@ extension RecordCodec {
         return nil
     }
 
-    /// For assertions. Large frames pass unchecked, so that a debug build has the cost of a release build.
+    /// Whether no cell has two records, for assertions. Records of more than 2,048 bytes in total pass unchecked, so
+    /// that a debug build has the cost of a release build.
     public static func namesEachCellOnce(_ records: ByteView) -> Bool {
         var reader = ByteReader(records)
         if records.count > 2048 || PlainRecord(&reader) != nil && reader.isAtEnd { return true }
@@ -93,7 +95,7 @@ extension RecordCodec {
             delta.increment = increment
         }
         if flags.contains(.lifetime), !decodeLifetime(&reader, into: &delta) { return nil }
-        // `seenAhead` only qualifies a remove.
+        // `seenAhead` is valid only in a record that removes something, by a clear or by an expiry horizon.
         if extra.contains(.seenAhead), !delta.clears, delta.horizon == 0 { return nil }
         if flags.contains(.patches) {
             guard let patches = decodePatches(&reader) else { return nil }

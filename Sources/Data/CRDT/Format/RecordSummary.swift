@@ -3,11 +3,12 @@ import A2Base
 
 public struct RecordSummary {
     public let place: CellPlace
-    /// The position of the record's flags.
+    /// The offset of the record's first byte, its flags, within the frame's records.
     public let offset: Int
     private let flags: RecordCodec.Flags
 
-    /// The author has claimed the cell.
+    /// The record's author has claimed the cell: its client assumes that no other write is concurrent. See
+    /// `ClaimJournal`.
     public var isMarked: Bool
     public var setsValue: Bool { flags.contains(.base) }
     public var writesValue: Bool { !flags.isDisjoint(with: [.base, .increment, .patches]) }
@@ -18,7 +19,8 @@ public struct RecordSummary {
         UnsafeMutablePointer(mutating: records.view.start)[offset] |= RecordCodec.Flags.database.rawValue
     }
 
-    /// Visits the records of values and elements, with the value that each sets. It stops at malformed input.
+    /// Calls `body` for each record, with the value that it sets (empty if it sets none). Skips FLUSHDB records and
+    /// those of a collection's deadline, and stops at malformed input.
     public static func forEach(in records: ByteView, _ body: (RecordSummary, _ value: ByteView) -> Void) {
         var reader = ByteReader(records)
         while !reader.isAtEnd {

@@ -8,7 +8,7 @@ public struct SharedKeyNames: Sendable {
     public private(set) var unsharedBytes = 0
 
     private static let recentMax = 16
-    /// A shorter name is no larger than the rest of a `DatabaseKey`.
+    /// Shorter key names are not shared, because they are no larger than the rest of a `DatabaseKey`.
     private static let sharedBytesMin = 64
 
     public init() {}

@@ -18,7 +18,8 @@ public enum Addition {
     }
 }
 
-// The readers are `mutating`, because the compiler would otherwise copy a state that is stored in an object.
+// Even methods that only read are `mutating` here, because the compiler would otherwise copy a state that is stored in
+// an object.
 extension KeyState {
     /// Whether the fast path applies: the key never expires, and has either patches or increments on at most one base.
     /// Merging an addition keeps this true.
@@ -47,9 +48,9 @@ extension KeyState {
         return addition
     }
 
-    /// Requires `takesAdditions`, and that no clear is pending. `shown` is the cached visible value, as in
-    /// `mergeInPlace`. Returns the growth of the footprint; nil, with nothing changed, if the record needs the general
-    /// rules.
+    /// Merges the addition. Requires `takesAdditions`, and that no clear is pending. `shown` is the cached visible
+    /// value, as in `mergeInPlace`. Returns the growth of the footprint in bytes; nil, with nothing changed, if the
+    /// record needs the general rules.
     public mutating func merge(_ addition: Addition, stamp: Stamp, shown: inout [UInt8]?) -> Int? {
         let settled = cell.bases.isEmpty || !cell.bases[0].isSettled ? nil : cell.bases[0].dot
         guard stamp > (settled ?? .zero) else { return nil }

@@ -1,4 +1,5 @@
-/// Resolves a conflict between several types under one key. The server and the snapshot tools share this rule.
+/// One of several values of different types under one key, as a candidate for being the visible one. The server and the
+/// snapshot tools share the rule that picks the winner.
 import A2Base
 
 public struct Contender: Sendable {
@@ -20,8 +21,9 @@ public struct Contender: Sendable {
 }
 
 extension [Contender] {
-    /// The latest write wins. An expired value hides only what clients wrote before it: the author of an undo may have
-    /// forgotten that value, and a restored snapshot has one stamp for all.
+    /// The index of the value that hides the others; nil for an empty array. The latest write wins. An expired value
+    /// hides only what clients wrote before it: the author of an undo may have forgotten that value, and a restored
+    /// snapshot has one stamp for all.
     public var winnerIndex: Int? {
         let ranked = indices.sortedInline { self[$0].rank > self[$1].rank }
         guard let living = ranked.first(where: { !self[$0].isExpired }) else { return ranked.first }

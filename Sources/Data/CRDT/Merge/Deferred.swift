@@ -60,21 +60,22 @@ public struct PendingClears: Sendable {
     private var queue = StampQueue<DatabaseKey>()
     private var names = SharedKeyNames()
     private var databases: [(database: Int, clear: FrameContext)] = []
-    /// How many of `keys` are whole collections. If there are none, an element needs only one lookup.
+    /// How many entries of `keys` are for whole collections. If there are none, testing an element needs only one
+    /// lookup.
     private var collectionCount = 0
 
     public init() {}
 
     public var isEmpty: Bool { keys.isEmpty && databases.isEmpty }
 
-    /// Keys and databases.
+    /// The number of cells and collections that have a pending clear, plus the number of pending FLUSHDBs.
     public var count: Int { keys.count + databases.count }
 
     /// An estimate. A node that is minutes behind one of its peers can have a million entries.
     @inline(__always)
     public var footprintBytes: Int { 352 &* keys.count }
 
-    /// The clear of a whole collection covers every element.
+    /// Remembers a pending clear of `key`. If `key` names a whole collection, the clear covers every element.
     public mutating func insert(_ clear: FrameContext, of key: DatabaseKey) {
         let key = names.share(key)
         let countBefore = keys.count
@@ -82,7 +83,8 @@ public struct PendingClears: Sendable {
         if key.part == .whole { collectionCount += keys.count - countBefore }
     }
 
-    /// Returns false if the clear replaced another and took over its queue entry.
+    /// Adds the clear to the clears of one key. Returns true if it needs a new queue entry, and false if it replaced a
+    /// clear that it includes and took over the entry of that one.
     private static func add(_ clear: FrameContext, to clears: inout [Clear]) -> Bool {
         if let index = clears.firstIndex(where: { clear.includes($0.context) }) {
             clears[index].context = clear
@@ -98,7 +100,8 @@ public struct PendingClears: Sendable {
         databases.append((database: database, clear: clear))
     }
 
-    /// Whether a clear may cover any cell under this name.
+    /// Whether a pending clear might affect this key or any of its elements, of any type. True whenever a FLUSHDB is
+    /// pending, in any database.
     public func concern(_ key: DatabaseKey) -> Bool {
         !databases.isEmpty || keys.keys.contains { $0.database == key.database && $0.key == key.key }
     }

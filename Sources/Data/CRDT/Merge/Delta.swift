@@ -21,7 +21,7 @@ public struct Delta: Equatable, Sendable {
     public struct NewPatches: Equatable, Sendable {
         public var target: PatchTarget
         public var operations: [PatchOperation]
-        /// For PFADD; see `Cell.epoch`.
+        /// For PFADD: the latest HyperLogLog epoch that the author knew; see `Cell.epoch`.
         public var epoch = Stamp.zero
 
         public init(target: PatchTarget, operations: [PatchOperation]) {
@@ -35,7 +35,8 @@ public struct Delta: Equatable, Sendable {
     }
 
     public struct Increment: Equatable, Sendable {
-        /// The run's first stamp; nil if it starts with this frame.
+        /// The first stamp of the author's run of increments that this increment continues; nil if a run starts with
+        /// this frame.
         public var start: Stamp?
         /// The run's whole sum, this frame included.
         public var sum: Amount
@@ -49,7 +50,7 @@ public struct Delta: Equatable, Sendable {
         }
     }
 
-    /// Everything observed is removed.
+    /// The record removes all writes to the cell that its author had observed.
     public var clears = false
     /// The clear is a DEL of a HyperLogLog; see `Cell.epoch`.
     public var beginsEpoch = false
@@ -61,7 +62,8 @@ public struct Delta: Equatable, Sendable {
     public var resets: [Reset] = []
     public var base: NewBase?
     public var patches: NewPatches?
-    /// A record with packs has nothing else.
+    /// Replacements for ranges of the author's earlier patches; see `PatchPack`. A record with packs changes nothing
+    /// else.
     public var packs: [PatchPack] = []
     public var increment: Increment?
     public var lifetime: LifetimeChange?
@@ -90,7 +92,8 @@ public struct Delta: Equatable, Sendable {
 
     var changesValue: Bool { !resets.isEmpty || !packs.isEmpty || base != nil || patches != nil || increment != nil }
 
-    /// Whether the record creates the key other than by a SET, whose base is its birth.
+    /// Whether the record creates the key by an increment or a patch, and so needs a birth mark. A SET needs none,
+    /// because its base counts as the birth.
     var isBirth: Bool { clears && base == nil && (increment != nil || patches != nil) }
 }
 
@@ -194,7 +197,8 @@ extension KeyState {
         if admitted, let patches = delta.patches, !cell.hasEnded(patches, in: frame, faults: receiver.faults) {
             cell.insert(patches.stamped(frame.stamp))
         }
-        // For a run that continues past a clear, the resets determine how much of it was removed.
+        // An increment is merged with the whole sum of its run. If the run continues past a clear, the clear's resets
+        // determine how much of that sum was removed.
         if admitted, let increment = delta.increment {
             let start = receiver.faults.contains(.noRunStart) ? .zero : increment.start ?? frame.stamp
             cell.insert(Run(start: start, last: frame.stamp, sum: increment.sum))

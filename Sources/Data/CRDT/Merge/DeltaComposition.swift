@@ -26,9 +26,10 @@ public enum KeyOperation: Equatable, Sendable {
     case patches([PatchOperation])
     /// Unix milliseconds; nil for PERSIST.
     case setDeadline(Int64?)
-    /// For an element: removes the writes before its collection's horizon.
+    /// For an element: removes the writes stamped before the expiry horizon of its collection.
     case removeExpired
-    /// For the lifetime marks of a collection that the frame wrote. The deadline is an EXPIRE's, or `Lifetime.never`.
+    /// For the cell with the lifetime marks of a collection that the frame wrote. `isBirth` is true if the frame
+    /// created the collection. `deadline` is that of an EXPIRE, `Lifetime.never` for a PERSIST, or nil for neither.
     case markCollection(isBirth: Bool, deadline: Int64?)
 
     static func patch(_ operation: PatchOperation) -> KeyOperation { .patches([operation]) }
@@ -44,11 +45,13 @@ extension Delta {
         public var announcedCut: Stamp
         /// Another member may have folded a run that ended at or before this stamp, so such a run cannot continue.
         public var foldedUpTo: Stamp
-        /// The frame's dependencies, set if the key may hold writes that they do not cover.
+        /// The frame's dependencies if the key may hold writes that they do not cover, as after a state transfer;
+        /// otherwise nil.
         public var dependencies: VersionVector?
         /// If true, a clear of a HyperLogLog begins no epoch.
         public var keepsEpoch = false
-        /// The expiry horizon of the collection that contains the cell.
+        /// The expiry horizon of the collection that contains the cell: writes stamped before this Unix millisecond
+        /// have expired. Zero for none.
         public var horizon: Int64 = 0
 
         public init(
@@ -253,7 +256,7 @@ private struct Composer {
             return true
         }
         guard increment(new - old) else { return false }
-        // Stored as an increment, the sum would read as the Int64 limit.
+        // If the sum has saturated, write it as a new value: stored as an increment, it would read as the Int64 limit.
         if current.cell.isSaturated { rebase(text) }
         return true
     }
@@ -304,7 +307,8 @@ private struct Composer {
         delta.lifetime?.flags.insert(.birth)
     }
 
-    /// Records an EXPIRE, or the deadline that a write leaves in force. A base carries its own.
+    /// Sets the delta's lifetime change: to the `deadline` of an EXPIRE or PERSIST, or for nil to the deadline that the
+    /// write leaves in force. Does nothing if the delta has a base, because a base carries its own deadline.
     mutating func markLifetime(setting deadline: Int64?) {
         if delta.base != nil || deadline == nil && delta.lifetime?.flags.contains(.expire) == true { return }
         let seen = inherited

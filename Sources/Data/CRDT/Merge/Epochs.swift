@@ -14,14 +14,15 @@ extension Cell {
             || bases.contains { base in base.value.withView { HyperLogLog.form(of: $0) != nil } }
     }
 
-    /// Merges a DEL that this node has not seen before.
+    /// Merges a DEL with the stamp `new`, which this node has not seen before. If that raises the cell's epoch, the
+    /// PFADDs of lower epochs are dropped.
     mutating func begin(epoch new: Stamp) {
         guard new > epoch else { return }
         epoch = new
         patches.removeAll { $0.epoch < new && $0.operations.areRaises }
     }
 
-    /// Merges the epoch of a peer's cell. `context` is the causal context of this cell's replica.
+    /// Merges the epoch of a peer's copy of the cell. `context` is the causal context of the local copy.
     mutating func join(epoch theirs: Stamp, in context: StateContext) {
         if theirs > epoch, !context.covers(theirs) { begin(epoch: theirs) }
     }

@@ -28,7 +28,8 @@ public struct FrameContext: Sendable {
         return dot.replica == origin ? dot <= prev : dependencies.covers(dot)
     }
 
-    /// Extends the context for a key on which the author had seen further writes.
+    /// Returns the context with `seenAhead` added to its dependencies, for a key on which the author had seen those
+    /// further writes.
     public func knowing(_ seenAhead: VersionVector) -> FrameContext {
         if seenAhead.stamps.isEmpty { return self }
         var context = self
@@ -36,7 +37,8 @@ public struct FrameContext: Sendable {
         return context
     }
 
-    /// The context of a clear that covers only what was stamped before a horizon.
+    /// This context, restricted to the writes stamped before `horizon` (Unix milliseconds), for a clear of expired
+    /// writes.
     func ending(at horizon: Int64) -> FrameContext {
         let milliseconds = UInt64(clamping: min(horizon, stamp.unixMilliseconds + 1) - Stamp.epochMilliseconds)
         let tick = max(milliseconds << Stamp.counterBits, 1) - 1
@@ -54,7 +56,7 @@ public struct FrameContext: Sendable {
         dependencies.stamps.first { $0 > cut && $0.replica != origin && !versions.covers($0) }
     }
 
-    /// Whether this is a later frame of the same origin that covers every dot that `earlier` covers.
+    /// Whether this frame has the same origin as `earlier`, and covers every dot that `earlier` covers.
     func includes(_ earlier: FrameContext) -> Bool {
         origin == earlier.origin && prev >= earlier.prev && cut >= earlier.cut
             && earlier.dependencies.stamps.allSatisfy { $0.replica == origin || covers($0) }
@@ -102,7 +104,7 @@ public struct Faults: OptionSet, Sendable {
     public static let neverPacks = Faults(rawValue: 1 << 33)
     /// A pack keeps the bits that other replicas have overwritten since.
     public static let packsOverwritten = Faults(rawValue: 1 << 34)
-    /// A node that no longer has the last patch of a pack adds the packed one.
+    /// A pack is added even on a node that no longer has the last patch of the packed range.
     public static let packsWithoutLast = Faults(rawValue: 1 << 35)
     /// Packs patches that the unreachable member may have seen.
     public static let packsOldPatches = Faults(rawValue: 1 << 36)
@@ -131,7 +133,7 @@ public struct Faults: OptionSet, Sendable {
     public static let ignoresCut = Faults(rawValue: 256)
     /// A frame does not wait for the receiver's own writes up to its cut.
     public static let assumesOwnWrites = Faults(rawValue: 1 << 31)
-    /// History settles at this node's stable cut instead of the lowest announced one.
+    /// History settles at this node's stable cut instead of the lowest one that the members have announced.
     public static let settlesAtOwnCut = Faults(rawValue: 512)
     /// A state join advances the version vector before it merges the keys.
     public static let joinRaisesEarly = Faults(rawValue: 1024)

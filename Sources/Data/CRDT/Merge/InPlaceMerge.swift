@@ -15,11 +15,11 @@ extension KeyState {
         return cell.bases.contains { $0.isSettled && $0.dot >= stamp }
     }
 
-    /// Whether the key exists and no deadline hides a part of it.
+    /// Whether the key exists and no part of it has expired at the given time.
     public func isWhole(at unixMilliseconds: Int64) -> Bool { cell.exists && living(at: unixMilliseconds) == self }
 
-    /// Runs `merge` for a record that `mergesInPlace`, and returns the patch that it added. `shown` caches the cell's
-    /// visible value. It is updated, or set to nil if it must be recomputed.
+    /// Runs `merge` for a record that `mergesInPlace`, and returns the patch that it added, or nil if it added none.
+    /// `shown` caches the cell's visible value. It is updated, or set to nil if it must be recomputed.
     public mutating func mergeInPlace(stamp: Stamp, shown: inout [UInt8]?, _ merge: (inout KeyState) -> Void) -> Patch?
     {
         let winner = cell.winnerIndex()
@@ -72,7 +72,9 @@ extension Cell {
         return true
     }
 
-    /// Reapplies only the later writes to bytes that this patch, or one that is reapplied, has changed.
+    /// Applies the overwrite patch at `index` to `value`, and then reapplies the later operations that overlap the
+    /// bytes changed so far. Returns false if a visible patch from `index` on is not an overwrite; `value` must then be
+    /// recomputed.
     private func applyOverwrite(at index: Int, winner: Int?, to value: inout [UInt8]) -> Bool {
         var first = Int.max
         var end = Int.min

@@ -7,13 +7,14 @@ import A2Base
 public struct MemberProgress: Sendable {
     private var members: [(replica: Replica, applied: VersionVector)]
 
-    /// Every frame that a member wrote before it announced `applied` must have been applied here.
+    /// For each member, every frame that it wrote before it announced its `applied` vector must already have been
+    /// applied on this node.
     public init(_ members: [(replica: Replica, applied: VersionVector)] = []) { self.members = members }
 
     /// True until replication has reported the members.
     public var isEmpty: Bool { members.isEmpty }
 
-    /// The fences that a member has applied.
+    /// The fences that the member `replica` has reported as applied; empty for an unknown member.
     public func applied(by replica: Replica) -> VersionVector {
         members.first { $0.replica == replica }?.applied ?? VersionVector()
     }

@@ -63,7 +63,8 @@ extension Cell {
     }
 }
 
-/// Local patches of one family that can move to the position of the last one.
+/// Consecutive patches of one author and one family that can be combined into one pack at the stamp of the last of
+/// them.
 private struct PackRange {
     private var first: Patch?
     private var family: PatchFamily?
@@ -102,7 +103,8 @@ private struct PackRange {
         if family == .overwrites { passed += patch.operations }
     }
 
-    /// Nil for fewer than two patches.
+    /// The pack that replaces the range; nil if the range has fewer than two patches, or no operation results.
+    /// `valueBytes` is the length of the cell's visible value.
     func pack(valueBytes: Int) -> PatchPack? {
         guard let first, let family, first.stamp < last else { return nil }
         let operations: [PatchOperation] =

@@ -32,13 +32,13 @@ public struct StampQueue<Item: Sendable>: Sendable {
         }
     }
 
-    /// No heap is empty.
+    /// One heap for each replica that has waiting items. An empty heap is removed.
     private var heaps: [Heap] = []
     public private(set) var count = 0
 
     public init() {}
 
-    /// The lowest stamp of all replicas.
+    /// The lowest stamp that any item waits for; nil if the queue is empty.
     public var earliest: Stamp? { heaps.lazy.map { $0.items[0].stamp }.min() }
 
     public mutating func insert(_ item: Item, awaiting stamp: Stamp) {

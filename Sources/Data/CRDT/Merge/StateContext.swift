@@ -48,6 +48,7 @@ public struct StateContext: Sendable {
         }
     }
 
-    /// Whether a write that is absent here must be rejected: it was removed, or a pending clear covers it.
+    /// Whether a write that the state lacks must be rejected: the context covers its dot, so it has been removed, or a
+    /// pending clear covers it.
     func refuses(_ dot: Stamp, of key: DatabaseKey) -> Bool { covers(dot) || pendingClears.covers(dot, of: key) }
 }

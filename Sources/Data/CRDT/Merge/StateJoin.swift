@@ -16,7 +16,7 @@ import A2Base
 public struct StateJoin: Sendable {
     public let here: StateContext
     public let there: StateContext
-    /// The other side has applied everything applied here, so its state is the join.
+    /// Whether `there` includes every write applied in `here`, so that the peer's state already is the join.
     public let isDominated: Bool
     /// Each side has applied all writes that the other may have settled.
     let sharesPast: Bool
@@ -28,7 +28,7 @@ public struct StateJoin: Sendable {
         sharesPast = here.coversSettled(of: there) && there.coversSettled(of: here)
     }
 
-    /// `mine` becomes the join.
+    /// Joins the peer's state `theirs` into the local state `mine`.
     public func join(_ mine: inout KeyState, _ theirs: KeyState, of key: DatabaseKey) {
         if isDominated {
             mine = theirs
@@ -141,7 +141,7 @@ private struct Sides {
             with: lows.patches, refusedHere: { highContext.refuses($0, of: key) },
             refusedThere: { lowContext.refuses($0, of: key) })
         {
-            // The other side has already folded it into the value.
+            // Skip a patch that one side has already folded into the base that it targets.
             if let index = cell.baseIndex(target: patch.target), patch.stamp <= cell.bases[index].rank { continue }
             cell.insert(patch)
         }
@@ -176,7 +176,8 @@ private struct Sides {
     func joinedLifetime() -> Lifetime {
         var joined = high.lifetime
         joined.clear { _ in true }
-        // The result takes the past from `high`, so it needs the marks that `low` has folded into its value.
+        // The result takes the past from `high`, so it keeps those marks of `high` that `low` lacks only because it has
+        // folded them into its value.
         let lowFolded = low.cell.bases.first { $0.isSettled && isPast($0.dot) }?.dot ?? .zero
         let isReplacedInLow = low.lifetime.contains { !$0.flags.isDisjoint(with: [.expire, .replacesSettled]) }
         func add(_ mark: LifetimeMark, without removed: LifetimeMark.Flags) {
@@ -252,7 +253,7 @@ extension KeyState {
 }
 
 extension KeyState {
-    /// Per replica, the latest matching stamp among the parts.
+    /// For each replica, the latest stamp among the state's parts for which `matches` is true.
     public func latestParts(where matches: (Stamp) -> Bool) -> VersionVector {
         var latest = VersionVector()
         _ = hasPart { stamp in
@@ -262,7 +263,7 @@ extension KeyState {
         return latest
     }
 
-    /// Whether the stamp of any part matches.
+    /// Whether `matches` is true for the stamp of any base, patch, run, lifetime mark or epoch. Resets are not tested.
     public func hasPart(_ matches: (Stamp) -> Bool) -> Bool {
         cell.bases.contains { matches($0.name) } || cell.patches.contains { matches($0.stamp) }
             || cell.runs.contains { matches($0.last) } || lifetime.contains { matches($0.dot) }

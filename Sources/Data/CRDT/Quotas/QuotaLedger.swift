@@ -95,7 +95,7 @@ public struct QuotaBooking: Sendable {
         }
     }
 
-    /// The key's rule may have changed or been deleted since.
+    /// The rule under which the tokens were spent. The key's rule may have changed or been deleted since.
     public let rule: QuotaRule
     public var runs: [Run] = []
 
@@ -183,7 +183,8 @@ public struct QuotaLedger: Sendable {
 
     public struct Holding: Sendable {
         public let owner: QuotaOwner
-        /// Negative if a join or a lower limit left the owner less than it had already transferred or spent.
+        /// The owner's share: parts of a rate, or tokens of a budget. Negative if a joining node or a lower limit left
+        /// the owner less than it had already transferred or spent.
         public var parts: Int64
 
         public init(owner: QuotaOwner, parts: Int64) {
@@ -192,7 +193,8 @@ public struct QuotaLedger: Sendable {
         }
     }
 
-    /// Shares of a rate. The nodes split the whole equally, along with transfers to former members.
+    /// The share of a rate that each of `nodes` holds. They split equally the whole rate, less `reservedParts`, plus
+    /// the net transfers to nodes that are no longer listed. Each node's own transfers are then added.
     public func holdings(among nodes: [UInt8], reservedParts: Int64 = 0) -> [Holding] {
         let pool = parts.reduce(QuotaRule.wholeParts - reservedParts) { nodes.contains($1.node) ? $0 : $0 + $1.change }
         return nodes.map { Holding(owner: QuotaOwner($0), parts: pool / Int64(nodes.count) + (change(of: $0) ?? 0)) }

@@ -25,7 +25,8 @@ public struct QuotaRule: Equatable, Sendable {
     public static var cellName: ByteView { ByteView("rule") }
     public static let tokensMax: Int64 = 1 << 50
     public static let periodMillisecondsMax: Int64 = 3660 * 86_400_000
-    /// Usage is persisted for longer periods. With a shorter one, a node waits out the period after a crash.
+    /// The longest period for which usage is not persisted in a `QuotaBooking`. With such a period, a node instead
+    /// waits out the period after a crash.
     public static let unbookedMillisecondsMax: Int64 = 10_000
     /// Allows for two clocks that each drift by 500 ppm, with a safety factor of two.
     public static let driftFactor = 1.0021
@@ -96,7 +97,8 @@ public struct QuotaRule: Equatable, Sendable {
         return Int64((Int128(tokens) << 40 - Self.slack + Int128(size) - 1) / Int128(size))
     }
 
-    /// The parts that a donor keeps for `tokens`. It keeps the slack, so that rounding loses no transferred token.
+    /// The parts that a node keeps in order to have `tokens` when it donates the rest. Unlike `leastParts`, it does not
+    /// rely on `slack`, so that rounding loses no transferred token.
     public func parts(forTokens tokens: Int64) -> Int64 {
         if kind == .budget || size == 0 { return max(tokens, 0) }
         return max(Int64(Int128(min(tokens, size)) << 40 / Int128(size)), leastParts(forTokens: tokens))

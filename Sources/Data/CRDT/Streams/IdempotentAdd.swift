@@ -53,7 +53,7 @@ public struct IdempotentAdd {
 }
 
 public struct IdempotenceLimits: StreamCellValue, Equatable, Sendable {
-    /// How long after the time in its entry's id a record counts.
+    /// How long a record is used to recognize a repeated XADD, measured from the time in its entry's id.
     public var durationSeconds: Int
     /// The number of records kept for each producer.
     public var recordsMax: Int

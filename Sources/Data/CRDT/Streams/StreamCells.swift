@@ -67,7 +67,7 @@ public enum StreamName: UInt8 {
     }
 }
 
-/// An entry's views are valid until the next write to the partition.
+/// One entry of a stream. Its views are valid until the next write to the partition.
 public struct StreamEntry {
     public let id: StreamID
     public let lane: UInt16
@@ -77,7 +77,8 @@ public struct StreamEntry {
     private let parts: ByteReader
     private var copies: StreamEntryCopies?
 
-    /// Copies a value that was spelled in scratch memory. `copies` collects those of one read.
+    /// Creates an entry with a copy of `value`, for a value that was decoded into scratch memory. The entries of one
+    /// read share the buffer `copies`, which is replaced when it is full.
     public init(name: ByteView, copying value: ByteView, into copies: inout StreamEntryCopies?) {
         let owner =
             copies.flatMap { $0.bytes.writableCount >= value.count ? $0 : nil }
@@ -104,7 +105,7 @@ public struct StreamEntry {
         extendLifetime(copies)
     }
 
-    /// The caller appends each part with a length prefix.
+    /// Writes the header of an entry's value. The caller then appends each field and value with a length prefix.
     public static func begin(number: UInt64, partCount: Int, in value: inout ByteBuffer) {
         value.append(varint: number)
         value.append(varint: partCount)
@@ -136,7 +137,8 @@ public struct StreamLedger: StreamCellValue {
     public var highestDeleted = StreamID.zero
     /// Added to the lanes' counts by XSETID or an import, modulo 2^64.
     public var extraAdded: UInt64 = 0
-    /// Above the epoch of every group that was destroyed, whose progress other regions may still write.
+    /// The epoch for a new consumer group. It is above the epoch of every destroyed group, because other regions may
+    /// still write the progress of those.
     public var nextEpoch: UInt64 = 0
     /// Per lane, the highest number among its removed entries.
     public private(set) var numbers: [(lane: UInt16, number: UInt64)] = []
@@ -166,7 +168,7 @@ public struct StreamLedger: StreamCellValue {
 
     public func number(of lane: UInt16) -> UInt64 { numbers.first { $0.lane == lane }?.number ?? 0 }
 
-    /// XINFO's entries-added, once the last entry of each lane is noted.
+    /// XINFO's entries-added. It is complete only after `note` has been called with the last entry of each lane.
     public var added: UInt64 { numbers.reduce(extraAdded) { $0 &+ $1.number } }
 
     public mutating func note(_ entry: StreamEntry) {
@@ -259,7 +261,7 @@ public struct GroupProgress: StreamCellValue {
 
 public struct ConsumerTimes: StreamCellValue {
     public var seenMilliseconds: Int64
-    /// When it last got an entry; -1 for never.
+    /// When the consumer last received an entry, in Unix milliseconds; -1 for never.
     public var activeMilliseconds: Int64
 
     public init(seen: Int64, active: Int64) {

@@ -14,7 +14,7 @@ public struct StreamID: Comparable, Hashable, Sendable, CustomStringConvertible 
         self.sequence = sequence
     }
 
-    /// From the last bytes of a cell's name; zero where there are too few.
+    /// Reads the id from the last 16 bytes of a cell's name. A shorter name gives the zero id.
     public init(endOf name: ByteView) {
         let start = name.count - Self.byteCount
         self = start < 0 ? .zero : StreamID(name.word64(at: start).byteSwapped, name.word64(at: start + 8).byteSwapped)
@@ -32,7 +32,8 @@ public struct StreamID: Comparable, Hashable, Sendable, CustomStringConvertible 
         sequence > 0 ? StreamID(milliseconds, sequence - 1) : milliseconds > 0 ? StreamID(milliseconds - 1, .max) : nil
     }
 
-    /// The lowest id at or above this one that only `replica` can generate: the low ten bits hold the replica.
+    /// The lowest id at or above this one that only `replica` can generate, because the low ten bits of its sequence
+    /// number hold the replica. Nil if there is no such id.
     public func ownFromHere(_ replica: Replica) -> StreamID? {
         let own = UInt64(replica.rawValue)
         let (raised, overflow) = sequence.addingReportingOverflow((own &- sequence) & 1023)

@@ -99,7 +99,8 @@ private struct DecimalScanner {
         return scaled(negative: negative)
     }
 
-    /// Consumes the digits at `at`. Digits beyond the available precision count as zeros.
+    /// Consumes the digits at `at`, and returns how many there were. Digits beyond the available precision count as
+    /// zeros.
     private mutating func digits(fraction: Bool) -> Int {
         let first = at
         while at < text.count, text[at] &- 48 < 10 {

@@ -5,7 +5,7 @@ import A2Base
 struct BitWrites {
     private static let pageBytes = 64
 
-    /// Where each page begins in `pairs`, by its number.
+    /// Maps the number of a page, `pageBytes` bytes of the value, to the index in `pairs` at which the page begins.
     private var pages: [Int: Int] = [:]
     /// The written bits, in the encoding of `PatchOperation.overwriteBits`.
     private var pairs: [UInt8] = []
@@ -44,13 +44,14 @@ struct BitWrites {
         return start
     }
 
-    /// In offset order. Gaps smaller than a page are bridged, because another operation would take more space.
+    /// The `overwriteBits` operations that write these bits, in offset order. Gaps smaller than a page are bridged,
+    /// because another operation would take more space.
     var operations: [PatchOperation] {
         var operations: [PatchOperation] = []
         var first = 0
         var span = [UInt8]()
         func closeSpan() {
-            // The copy has no spare capacity.
+            // Copy `span`, so that the operation's array has no spare capacity.
             if !span.isEmpty { operations.append(.overwriteBits(offset: first, pairs: span.withView { $0.array })) }
             span.removeAll(keepingCapacity: true)
         }

@@ -15,7 +15,7 @@ public struct CellBase: Equatable, Sendable {
     public var value: [UInt8]
     /// The SET's own expiry, Unix milliseconds.
     public var deadline: Int64?
-    /// Every remove still in flight has observed it, so any arriving clear removes it.
+    /// The base is causally stable: every remove still in flight has observed it, so any arriving clear removes it.
     public var isSettled: Bool
     /// Restored by an undo. It loses to any concurrent client write.
     public var yields = false
@@ -67,11 +67,13 @@ public struct Cell: Equatable, Sendable {
     var commuting = CommutingPatches()
     /// Live runs, ordered by `last`.
     public internal(set) var runs: [Run] = []
-    /// The highest per replica, in dot order.
+    /// The latest reset of each replica's increments, in dot order.
     public internal(set) var resets: [Reset] = []
-    /// Increments folded out of settled runs while the key itself is too busy to settle.
+    /// The sum of the settled runs of increments, kept while the key itself is too busy to settle; nil if there are
+    /// none.
     public internal(set) var settledSum: Amount?
-    /// The latest DEL of a HyperLogLog in this cell, until it settles; otherwise zero. It wins over concurrent PFADDs.
+    /// The stamp of the latest DEL of a HyperLogLog in this cell, until it settles; otherwise zero. That DEL wins over
+    /// concurrent PFADDs.
     public internal(set) var epoch = Stamp.zero
 
     public init() {}
@@ -100,14 +102,15 @@ public struct Cell: Equatable, Sendable {
 
     // MARK: choosing the base
 
-    /// The base that a patch made on `target` now applies to, if any.
+    /// The index of the base to which a patch with this `target` now applies: the base with that dot, or else a settled
+    /// base that includes it. Nil if there is none.
     func baseIndex(target: Stamp) -> Int? {
         if let exact = bases.firstIndex(where: { $0.dot == target }) { return exact }
         return bases.firstIndex { $0.isSettled && target <= $0.dot }
     }
 
-    /// The visible base: the highest rank wins, and a base made only of patches wins only if there is no other. A base
-    /// that yields loses to all of these, and to patches without a base.
+    /// The index of the visible base, or nil if there is none. The highest rank wins, and a base made only of patches
+    /// wins only if there is no other. A base that yields loses to all of these, and to patches without a base.
     func winnerIndex() -> Int? {
         if bases.isEmpty { return nil }
         let allYield = bases.allSatisfy { $0.yields }
@@ -116,7 +119,8 @@ public struct Cell: Equatable, Sendable {
         func competes(_ index: Int) -> Bool { allYield || !bases[index].yields }
         func rank(_ index: Int) -> Stamp { bases[index].dot.isZero ? .zero : bases[index].rank }
         guard let latest = bases.indices.filter(competes).max(by: { rank($0) < rank($1) }) else { return nil }
-        // A patch raises the rank of its base, so the last one decides.
+        // A patch raises the rank of its base, so the base of the latest patch wins if that patch is later than every
+        // base.
         for patch in patches.reversed() {
             countVisit()
             if patch.stamp <= rank(latest) { break }
@@ -139,7 +143,8 @@ public struct Cell: Equatable, Sendable {
         assert(resets.isAscending(by: \.dot), "resets out of order")
     }
 
-    /// Removes the writes that the clear's author had observed. Runs that it had not folded also arrive as resets.
+    /// Removes the writes that a clear's author had observed: those for which `covers` is true, and all settled parts.
+    /// Runs that the author had not folded also arrive as resets.
     mutating func clear(_ covers: (Stamp) -> Bool) {
         bases.removeAll { $0.isSettled || ($0.dot.isZero ? covers($0.rank) : covers($0.dot)) }
         patches.removeAll { covers($0.stamp) }

@@ -13,7 +13,7 @@ public struct CompactLifetime: LifetimeRules {
     @inline(__always)
     public init() {}
 
-    /// Nil if there are too many.
+    /// Nil if there are more than `countMax` marks, or if an injected fault needs the general form.
     public init?(_ lifetime: Lifetime) {
         guard lifetime.count <= Self.countMax, lifetime.isBlank || lifetime.faults.isDisjoint(with: .lifetimeRules)
         else { return nil }

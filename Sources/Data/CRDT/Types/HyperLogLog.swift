@@ -13,8 +13,9 @@ public enum HyperLogLog {
     static let headBytes = 16
     /// The size of a dense value, including the header.
     static let denseBytes = headBytes + registerCount * 6 / 8
-    /// Roughly equivalent to Redis' hll-sparse-max-bytes. Unlike the byte size, the number of used registers never
-    /// falls, so the form does not depend on the order of updates.
+    /// A value with more nonzero registers takes the dense form. This is roughly equivalent to Redis'
+    /// hll-sparse-max-bytes. Unlike the byte size, the number of used registers never falls, so the form does not
+    /// depend on the order of updates.
     private static let sparseRegistersMax = 1600
 
     public enum Form: UInt8 {

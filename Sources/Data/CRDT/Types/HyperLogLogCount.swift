@@ -29,7 +29,7 @@ extension HyperLogLog {
         return hash ^ hash >> 47
     }
 
-    /// How many registers hold each number.
+    /// Counts, for each register value, how many registers hold it.
     public struct Histogram {
         private var counts = [Int](repeating: 0, count: 64)
 

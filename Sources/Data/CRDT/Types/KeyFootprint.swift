@@ -9,7 +9,7 @@ extension KeyState {
         }
     }
 
-    /// The part that needs no scan of the patches.
+    /// `footprintBytes` without the memory of the patches' operations, so that it needs no scan of the patches.
     public var footprintBytesWithoutOperations: Int {
         MemoryLayout<KeyState>.size + cell.footprintBytes + lifetime.marks.storageBytes
     }
@@ -26,7 +26,7 @@ extension Cell {
 extension Patch {
     public var footprintBytes: Int { MemoryLayout<Patch>.stride + ownedBytes }
 
-    /// Heap bytes outside the array of patches.
+    /// The heap bytes of this patch's operations, excluding the patch's own slot in the list of patches.
     public var ownedBytes: Int { operations.reduce(operations.storageBytes) { $0 + $1.footprintBytes } }
 }
 

@@ -13,7 +13,8 @@ public struct KeyState: Equatable, Sendable {
     /// An absent key.
     public init() { modified = .zero }
 
-    /// From the keyspace's compact form. `isSettled`: the stamp is not above the receiver's settle cut.
+    /// Builds the state of a plain value from the keyspace's compact form. `isSettled` says that `stamp` is at or below
+    /// this node's settle cut.
     public init(value: [UInt8], stamp: Stamp, deadline: Int64?, isSettled: Bool) {
         modified = stamp
         cell.bases = [CellBase(dot: stamp, value: value, deadline: deadline, isSettled: isSettled)]
@@ -47,7 +48,8 @@ public struct KeyState: Equatable, Sendable {
     /// Notes a later record that left no visible effect.
     public mutating func raiseModified(to stamp: Stamp) { modified = max(modified, stamp) }
 
-    /// The state before `raiseModified`, if that had a `compact` form.
+    /// This state with `modified` lowered to the dot of its base, which undoes `raiseModified`. Nil if `modified` is
+    /// not above that dot, or if the result would have no `compact` form.
     public var unraised: KeyState? {
         guard let dot = cell.bases.first?.dot, !dot.isZero, dot < modified else { return nil }
         var state = self
@@ -72,7 +74,8 @@ public struct KeyState: Equatable, Sendable {
     /// author had not seen the deadline.
     public func living(at unixMilliseconds: Int64) -> KeyState { expiring(at: unixMilliseconds).living }
 
-    /// Like `living`, plus the expiry horizon (zero if nothing expired). An element starts from its collection's.
+    /// Like `living`, but also returns the expiry horizon: writes stamped before it have expired, and it is zero if
+    /// none has. For an element, pass the horizon of its collection as `horizon`.
     public func expiring(at unixMilliseconds: Int64, horizon: Int64 = 0) -> (living: KeyState, horizon: Int64) {
         var state = hiding(before: horizon)
         var horizon = horizon
@@ -149,8 +152,8 @@ public struct KeyState: Equatable, Sendable {
             }
             cell.resets = []
         } else if seen == self {
-            // The marks stay until all of them are stable. If a birth went first, a later EXPIRE that had not seen it
-            // would come into force.
+            // Lifetime marks stay until all of them are stable. If a birth were dropped first, a later EXPIRE that had
+            // not seen it would come into force.
             if lifetime.faults.contains(.settlesBirthsEarly) {
                 for mark in lifetime.marks where mark.dot <= cut {
                     lifetime.remove(MarkRemoval(dot: mark.dot, roles: .birth))

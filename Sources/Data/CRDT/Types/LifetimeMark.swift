@@ -35,7 +35,8 @@ public struct LifetimeMark: Equatable, Sendable {
     /// to it.
     public private(set) var life: Stamp
 
-    /// A mark without a deadline role has neither deadline nor life, so that equal marks have equal fields.
+    /// Without a deadline role in `flags`, `deadline` and `life` are ignored, so that equivalent marks have equal
+    /// fields.
     @inline(__always)
     public init(dot: Stamp, flags: Flags, deadline: Int64 = Lifetime.never, life: Stamp = .zero) {
         let hasDeadline = !flags.isDisjoint(with: .deadlines)
@@ -53,7 +54,7 @@ public struct LifetimeMark: Equatable, Sendable {
     @inline(__always)
     public var hasDeadline: Bool { !flags.isDisjoint(with: .deadlines) }
 
-    /// Nil if no role is left.
+    /// The mark without these roles; nil if no role is left.
     @inline(__always)
     func without(_ roles: Flags) -> LifetimeMark? {
         let left = flags.subtracting(roles)

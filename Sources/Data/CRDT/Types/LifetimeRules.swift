@@ -10,7 +10,7 @@
 import A2Base
 
 public protocol LifetimeRules {
-    /// The marks are in the order of their dots.
+    /// The number of marks. They are indexed in the order of their dots.
     var count: Int { get }
     subscript(index: Int) -> LifetimeMark { get set }
     mutating func remove(at index: Int)
@@ -32,7 +32,8 @@ extension LifetimeRules {
 
     // MARK: reading
 
-    /// The deadline in force, in Unix milliseconds. The marks before the horizon must have been removed.
+    /// The deadline in force, in Unix milliseconds; nil if there is none. The marks before the expiry horizon must have
+    /// been removed.
     public func deadline(of set: WinningSet?) -> Int64? {
         end(before: .distantFuture, set).flatMap { $0 == Lifetime.never ? nil : $0 }
     }
@@ -43,7 +44,8 @@ extension LifetimeRules {
         return endOfEarlierLife(set) != nil ? Lifetime.longAgo : deadline(of: set)
     }
 
-    /// One step towards the horizon. The caller removes the parts stamped before the result and calls again.
+    /// One step towards the expiry horizon: returns a time before which writes have expired, or nil if nothing has
+    /// expired. The caller removes the parts stamped before the result and calls again.
     public func nextHorizon(of set: WinningSet?, at unixMilliseconds: Int64) -> Int64? {
         if let ended = endOfEarlierLife(set) { return ended }
         guard let deadline = deadline(of: set), deadline <= unixMilliseconds else { return nil }
@@ -53,7 +55,8 @@ extension LifetimeRules {
         return latest < deadline ? deadline : latest + Lifetime.propagationMilliseconds
     }
 
-    /// The horizon of a key without a SET, such as a collection; zero while nothing is hidden.
+    /// The expiry horizon of a key without a SET, such as a collection: writes stamped before it have expired. Zero if
+    /// none has.
     public func horizon(at unixMilliseconds: Int64) -> Int64 {
         guard var horizon = nextHorizon(of: nil, at: unixMilliseconds) else { return 0 }
         var rest = self
@@ -144,8 +147,10 @@ extension LifetimeRules {
 
     // MARK: local writes
 
-    /// The change that a write to an unexpired key must record, or nil. `deadline` is that of an EXPIRE or a PERSIST.
-    /// The marks before the horizon must have been removed.
+    /// The change of the marks that a local write to an unexpired key must put in its record; nil if none is needed.
+    /// `deadline` is that of an EXPIRE, `Lifetime.never` for PERSIST, and otherwise nil. `cut` is the stable cut that
+    /// this node has announced. `remove` is called for each later mark that the write must cancel by name. The caller
+    /// must have removed the marks before the expiry horizon.
     public func change(
         setting deadline: Int64?, of set: WinningSet?, by replica: Replica, cut: Stamp,
         removing remove: (MarkRemoval) -> Void
@@ -271,7 +276,8 @@ public struct Lifetime: LifetimeRules, Equatable, Sendable {
     public private(set) var marks: [LifetimeMark] = []
 
     #if DEBUG
-        /// Copied from the receiver by each merge, because readers have no context.
+        /// The injected faults. Each merge copies them from its `MergeContext`, because reads of the marks have no such
+        /// context.
         public var faults: Faults = []
     #else
         public var faults: Faults { [] }

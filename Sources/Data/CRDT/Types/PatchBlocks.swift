@@ -8,12 +8,12 @@ public struct PatchBlocks: RandomAccessCollection, MutableCollection, Equatable,
     private struct Block: Equatable {
         /// Never empty.
         var patches: [Patch]
-        /// The position after its last patch.
+        /// The position in the whole list that follows the block's last patch.
         var end: Int
     }
 
     private var earlier: [Block] = []
-    /// The patches after all blocks. Empty only if there is no block.
+    /// The last patches of the list, which follow the blocks in `earlier`. Empty only if the whole list is empty.
     private(set) var latest: [Patch] = []
 
     /// A full block is divided into two of this size.

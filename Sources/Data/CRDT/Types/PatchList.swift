@@ -23,7 +23,7 @@ extension Cell {
             return patches[$0].stamp.replica == patch.stamp.replica
         }
         if let next, patches[next].first <= patch.stamp { return }
-        // Only the neighbours, so that a debug build has the complexity of a release build.
+        // Check only the neighbours, so that a debug build has the complexity of a release build.
         assert(index == 0 || patches[index - 1].stamp < patch.stamp, "patches out of order")
         assert(index == patches.count || patch.stamp <= patches[index].stamp, "patches out of order")
         let first = commuting.first

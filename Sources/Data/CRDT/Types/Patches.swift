@@ -37,7 +37,7 @@ public enum PatchOperation: Equatable, Sendable {
             }
     }
 
-    /// The resulting length of a value of `count` bytes.
+    /// The length of a value of `count` bytes after this operation. For `raise` it is an upper bound.
     private func length(from count: Int) -> Int {
         switch self {
         case .append(let bytes): count + bytes.count
@@ -98,7 +98,7 @@ enum PatchFamily {
 }
 
 extension PatchOperation {
-    /// Nil outside the family of overwrites.
+    /// The range of bytes that the operation writes; nil unless it is in the family `overwrites`.
     @inline(__always)
     var overwrittenBytes: Range<Int>? {
         switch self {
@@ -160,7 +160,7 @@ public struct Patch: Equatable, Sendable {
     /// The dot of its base; zero for none. If that base is removed the patch remains, unless it `needsBase`.
     public var target: Stamp
     public var operations: [PatchOperation]
-    /// For PFADD; see `Cell.epoch`.
+    /// For PFADD: the latest HyperLogLog epoch that the author knew; see `Cell.epoch`.
     public var epoch: Stamp
 
     public init(stamp: Stamp, target: Stamp, operations: [PatchOperation], epoch: Stamp = .zero) {
@@ -171,6 +171,7 @@ public struct Patch: Equatable, Sendable {
         self.epoch = epoch
     }
 
-    /// An LSET changes the value of a push. Before the push has arrived, and after a pop, there is no element.
+    /// Whether the patch has no effect without its base. That is true of LSET, which changes the value of a push:
+    /// before the push has arrived, and after a pop, there is no element.
     var needsBase: Bool { operations.replacesValue }
 }

@@ -10,7 +10,8 @@ public enum ScoreMark: UInt8, Sendable {
 }
 
 extension Cell {
-    /// The visible base, given the latest one. Equal scores resolve to the same base on every node.
+    /// The index of the visible base, given the index of the latest one, whose score mark decides. Equal scores resolve
+    /// to the same base on every node.
     func applyingScoreMark(ofLatest latest: Int) -> Int {
         guard let mark = bases[latest].scoreMark else { return latest }
         func score(_ index: Int) -> Double { bases[index].value.withView { Double(text: $0) } ?? 0 }

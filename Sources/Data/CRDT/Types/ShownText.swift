@@ -70,7 +70,7 @@ extension Cell {
     /// decrements would give different results on nodes that have not settled it yet.
     public var isSaturated: Bool { hasIncrements && shown.isSaturated }
 
-    /// Whether the increments give a number that is not saturated.
+    /// Whether the cell has increments, its value is a number, and the sum is not saturated.
     var isCountable: Bool { shown.sum?.isSaturated == false }
 
     private var shown: ShownText {
@@ -94,7 +94,8 @@ extension Cell {
         return shown
     }
 
-    /// Patches whose base was removed are visible only if no base is left.
+    /// Whether the patch is part of the visible value; `winner` is the index of the visible base. A patch whose base is
+    /// missing is visible only if the value of no SET is visible.
     func isShown(_ patch: Patch, _ winner: Int?) -> Bool {
         let index = baseIndex(target: patch.target)
         let standsAlone = winner.map { bases[$0].dot.isZero } ?? true
@@ -109,16 +110,18 @@ extension Cell {
 
     // MARK: partial settling
 
-    /// Folds the causally stable parts.
+    /// Folds the parts up to the settle cut `cut`, in a cell that cannot settle as a whole.
     mutating func settlePartly(_ cut: Stamp) {
-        // All concurrent writes have arrived. Dropping the marks lets a busy counter return to its compact form.
+        // All writes concurrent with the base have arrived. Dropping its undo flag and score mark lets a busy counter
+        // return to its compact form.
         if bases.count == 1, bases[0].isMarked, bases[0].dot <= cut, patches.isEmpty {
             bases[0].yields = false
             bases[0].scoreMark = nil
         }
         if patches.isEmpty { return settleRuns(cut) }
         if hasIncrements { return settleInOrder(cut) }
-        // The push of an LSET below the cut has arrived, so a missing one was popped.
+        // For an LSET at or below the cut, the push of its element has arrived. If that base is missing, the element
+        // was popped, so drop the LSET.
         if patches[0].needsBase {
             patches = PatchBlocks(patches.filter { $0.stamp > cut || baseIndex(target: $0.target) != nil })
         }

@@ -97,7 +97,7 @@ public struct TypeRules: Sendable {
 
     /// The reply to TYPE.
     public let name: StaticString
-    /// For the counts of keys in a snapshot.
+    /// The name under which a snapshot's counts of keys list this type.
     public let pluralName: StaticString
     public let content: Content
     /// Nil if clients do not read the elements by rank.
@@ -107,7 +107,8 @@ public struct TypeRules: Sendable {
     /// Cells with a deadline are indexed by it, hidden from readers once it has passed, and freed by the expiry sweep.
     /// Readers look for such fields only in a hash so far: see `FieldDeadlines`.
     public var hasExpiringFields = false
-    /// The cells are named by `StreamName`: a peer's entries get a receipt, and a remove beats concurrent reads of a group.
+    /// The cells are named by `StreamName`. Entries that arrive from a peer get a receipt (`StreamReceipts`), and a
+    /// remove wins over concurrent reads of a consumer group.
     public var hasStreamCells = false
     /// The value limits what clients may write to its key, and would lose that effect if a counter took its place. So it is
     /// never evicted and wins against a concurrent write of another type. A join does not replace its cells in bulk.
@@ -118,7 +119,8 @@ public struct TypeRules: Sendable {
     /// The command with which tools write a value to a server; nil for RESTORE.
     public var fillCommand: StaticString?
 
-    /// The keyspace notifications for the records of a peer. Increments and patches default to `removeEvent`.
+    /// The class of the type's keyspace notifications. The following fields name the events for a peer's records;
+    /// increments and patches default to `removeEvent`.
     public var eventClass = KeyEvents.generic
     public var writeEvent: StaticString?
     /// For a write at the head of a list.

@@ -20,7 +20,8 @@ public enum Announcement {
     case message(channel: [UInt8], payload: [UInt8], isSharded: Bool)
     case conflict(Conflict)
 
-    /// Whether it survives a rollback of the draft: a key that has expired meanwhile stays expired.
+    /// Whether the announcement is still delivered after a rollback of the draft. For example, a key that has expired
+    /// meanwhile stays expired.
     public var outlastsUndo: Bool {
         switch self {
         case .written, .changed, .conflict: true
@@ -76,7 +77,8 @@ public final class Audience: Sendable {
 }
 
 extension Partition {
-    /// Whether a write of this key must be announced. This test is all that a write costs on a node without listeners.
+    /// Whether a write of this key may have to be announced. The test is coarse: any WATCH in the partition makes it
+    /// true. It is all that a write costs on a node without listeners.
     @inline(__always)
     mutating func isListenedTo(_ database: Int, _ key: @autoclosure () -> ByteView, _ context: inout ExecutionContext)
         -> Bool
@@ -109,8 +111,8 @@ extension Partition {
             ofFields ? .hash : .expired, event: ofFields ? "hexpired" : "expired", database: database, key: key)
     }
 
-    /// Announces that a collection was cleared; call after replacing its table. If it had expired, as the sweep finds
-    /// it, or has a type conflict, an emptied collection is announced as a removal of that type only.
+    /// Announces that a collection was cleared; call after replacing its table. If the collection is now empty, and had
+    /// expired or has a type conflict, the announcement is only a removal of that type, not a write of the whole key.
     mutating func announceClear(of collection: UnsafeMutablePointer<Collection>, _ context: inout ExecutionContext) {
         let hadExpired =
             collection.pointee.writes == .none
@@ -120,7 +122,8 @@ extension Partition {
         announce(collection.pointee.database, collection.pointee.owner.key, removing: removed, &context)
     }
 
-    /// `removing` is set if the write only removed from the key's value of that type.
+    /// Announces a write of the key to watches, indexes and other listeners. `removing` is set if the write only
+    /// removed from the key's value of that type. `cell` is the changed cell, if there is just one.
     @inline(never)
     mutating func announce(
         _ database: Int, _ key: ByteView, removing type: ValueType? = nil, cell: CellPlace? = nil,
@@ -132,7 +135,8 @@ extension Partition {
         }
         if !indexes.isEmpty { indexes.noteWrite(database, key) }
         guard collectsWrites(database, &context) else { return }
-        // The cells of one collection are consecutive.
+        // The cells of one collection are announced consecutively, so reuse the key's last `written` announcement
+        // instead of adding one per cell.
         var written: Announcement?
         if case .written(database, let last) = context.announcements.last, last.withView({ $0 == key }) {
             written = context.announcements.popLast()

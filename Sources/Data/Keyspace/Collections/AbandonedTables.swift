@@ -7,10 +7,11 @@ import A2CRDT
 struct AbandonedTables {
     fileprivate struct Item {
         let cells: UnsafeMutablePointer<CollectionStorage>
-        /// The entries before this position have been freed.
+        /// The table position before which the entries have been freed; nil once all are.
         var position: UInt64? = 0
 
-        /// Returns whether nothing is left.
+        /// Frees the entries of up to `bucketsMax` buckets, and the table itself after the last. Returns true once
+        /// everything is freed.
         mutating func free(bucketsMax: Int, _ partition: inout Partition) -> Bool {
             var left = bucketsMax
             while left > 0, let at = position {
@@ -28,7 +29,7 @@ struct AbandonedTables {
             return true
         }
 
-        /// When the partition ends: frees everything that is not in its arena.
+        /// Frees the table's memory outside the partition's arena. Call when the partition is destroyed.
         func releaseOwned(_ pages: PageSource) {
             var position = position
             while let at = position {
@@ -43,8 +44,8 @@ struct AbandonedTables {
     fileprivate static let entriesFreedAtOnceMax = 512
 
     fileprivate var items: [Item] = []
-    /// The estimated memory still to be freed. It already counts as free; otherwise eviction would continue until it
-    /// is.
+    /// The estimated memory still to be freed. It does not count as used memory; otherwise eviction would continue
+    /// until the tables were freed.
     private(set) var bytes = 0
 
     var isEmpty: Bool { items.isEmpty }
@@ -82,7 +83,8 @@ extension Partition {
 }
 
 extension UnsafeMutablePointer<Collection> {
-    /// The entry that owned the collection is about to be freed.
+    /// Removes the collection from the partition's bookkeeping and frees it. Call before freeing the entry that owns
+    /// it.
     func release(_ partition: inout Partition) {
         partition.collections.remove(self)
         if pointee.type == .quota { partition.quotas.counts.keys -= 1 }
@@ -98,7 +100,8 @@ extension UnsafeMutablePointer<Collection> {
         partition.abandon(cells)
     }
 
-    /// Frees the indexes, and returns the cells. The collection itself is a block of the arena.
+    /// Frees the collection's indexes, deinitializes it, and returns its detached cells. The collection's own block of
+    /// the arena is not freed.
     fileprivate func destroy() -> UnsafeMutablePointer<CollectionStorage> {
         var uncountedBytes = 0
         let cells = detachCells(&uncountedBytes)
@@ -111,7 +114,7 @@ extension UnsafeMutablePointer<Collection> {
 }
 
 extension CollectionList {
-    /// When the partition ends: frees everything that is not in its arena.
+    /// Frees the abandoned tables' memory outside the partition's arena. Call when the partition is destroyed.
     func releaseAbandoned(_ pages: PageSource) {
         for item in abandoned.items { item.releaseOwned(pages) }
     }

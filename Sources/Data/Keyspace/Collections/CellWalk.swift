@@ -40,8 +40,8 @@ extension Partition {
         return collection.pointee.storage.find(place.element, collection.pointee.storage.hash(of: place))?.entry
     }
 
-    /// Calls `body` with the entry of any cell. For a packed or cold cell, the entry is temporary and valid only in
-    /// `body`. Without `needsText`, a cold plain string is passed as its stub.
+    /// Calls `body` with the entry of the cell at `place`, or with nil if there is none. For a packed or cold cell, the
+    /// entry is temporary and valid only in `body`. Without `needsText`, a cold plain string is passed as its stub.
     mutating func withEntry(at place: CellPlace, needsText: Bool = true, _ body: (Entry?) -> Void) {
         guard place.isInCollection, let collection = findCollection(of: place) else {
             let entry = looseEntry(at: place)
@@ -94,8 +94,8 @@ struct CellCursor: Sendable {
 
     var isInCollection: Bool { !collections.isEmpty }
 
-    /// Visits the cells of one bucket whose keys satisfy `wants`. If `reads` rejects a cold key, its value is not read
-    /// from the tier, and the stub is visited instead.
+    /// Visits the cells of one bucket whose keys satisfy `wants`, which gets the database and the key's entry. If
+    /// `reads` rejects a cold key, its value is not read from the tier, and the stub is visited instead.
     @inline(__always)
     mutating func step(
         _ partition: UnsafeMutablePointer<Partition>, wants: (Int, Entry) -> Bool = { _, _ in true },
@@ -203,7 +203,8 @@ extension UnsafeMutablePointer<Collection> {
         -> [UInt8]?
     {
         if first == nil, let marks = marksCell { body(place(of: marks), marks.entry) }
-        // Gone cells have no position. They are rare, and a longer step amortizes the scan that finds them.
+        // Cells flagged as gone are not in the order, so finding them takes a scan. They are rare, and a longer step
+        // amortizes that scan.
         let hasGone = pointee.storage.goneCount > 0
         let start = first?.withView { ranks.countBefore($0) } ?? 0
         let cellsMax = Swift.max(

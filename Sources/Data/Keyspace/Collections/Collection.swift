@@ -14,7 +14,8 @@ struct Collection: ~Copyable {
     var storage: CollectionStorage
     let type: ValueType
     let database: Int
-    /// The key's entry. Its deadline is updated from the collection's at the end of each frame.
+    /// The entry of the collection's key in the database's table. Its deadline is updated from the collection's at the
+    /// end of each frame.
     var owner: Entry
     /// An upper bound on the stamps of the cells.
     var latest = Stamp.zero
@@ -22,7 +23,8 @@ struct Collection: ~Copyable {
     var earliest = Stamp.zero
     /// The deadline of the current frame's EXPIRE, or `Lifetime.never` for a PERSIST; zero if the frame has neither.
     var draftedDeadline: Int64 = 0
-    /// The elements that this horizon hides are flagged as gone; zero for none.
+    /// The expiry horizon, in Unix milliseconds, for which expired elements are currently flagged as gone; zero for
+    /// none.
     var flaggedHorizon: Int64 = 0
     /// This node has written to the collection.
     var isWrittenHere = false
@@ -31,7 +33,8 @@ struct Collection: ~Copyable {
     var isRefilled = false
     /// There may be a cell with lifetime marks.
     var mayHaveMarks = false
-    /// A cell here has had unsettled increments.
+    /// A cell of the collection has had unsettled increments or resets, so a clear may have to write records for single
+    /// cells.
     var mayHaveHistories = false
     /// The key also holds another type, written concurrently by another region.
     var isContested = false
@@ -48,7 +51,8 @@ struct Collection: ~Copyable {
     var loan = Loan.none
     /// In the queue of `StampSharing`.
     var awaitsSharing = false
-    /// The last clear of a peer has scanned many packed cells and left them.
+    /// The last clear from a peer scanned many packed cells without removing them. If the next one does too, they are
+    /// unpacked for a `ClearIndex`.
     var hasSurvivedClear = false
     /// Counts the elements that the current frame has added to a list, to make their names unique.
     var elementsNamed: UInt64 = 0
@@ -57,11 +61,12 @@ struct Collection: ~Copyable {
     var closedWord: UInt64 = 0
     /// Hashes of the loose cells that the current frame may have left without history, so that they can be packed.
     var packable: [UInt64] = []
-    /// For the loose cells of a list, stream or sorted set, once there is one.
+    /// The ordered index of the loose cells of a list, stream, sorted set or document, or of a hash's expiring fields.
+    /// Nil until it is first needed.
     var order: UnsafeMutablePointer<ElementOrder>?
-    /// Nil until the key holds another type too.
+    /// The elements by their latest write, for resolving a type conflict. Nil until the key holds another type too.
     var latestWrites: UnsafeMutablePointer<LatestWrites>?
-    /// Nil until a peer's clear has left many cells.
+    /// The cells by write stamp, for merging clears without a scan. Nil until a peer's clear has left many cells.
     var clearIndex: UnsafeMutablePointer<ClearIndex>?
 
     enum Writes {
@@ -75,7 +80,7 @@ struct Collection: ~Copyable {
 }
 
 extension Entry {
-    /// For the entry of an open collection.
+    /// The collection that this entry owns. Reading requires it to be open; setting marks it as open.
     var collection: UnsafeMutablePointer<Collection> {
         @inline(always) get {
             precondition(!isClosed, "a closed collection is used without being opened")
@@ -120,7 +125,8 @@ extension UnsafeMutablePointer<Collection> {
         return entries > 0 && marksCell?.entry.isGone == false ? entries - 1 : entries
     }
 
-    /// Must be called before an element is written, so that it is loose, and the order and the indexes follow.
+    /// Call before an element is written. Unpacks the element if it is packed, takes it out of the order, and notes the
+    /// write in the collection's indexes.
     @inline(__always)
     func willChange(_ name: ByteView, _ hash: UInt64, _ partition: inout Partition) {
         if pointee.storage.packed.layout != .none { unpack(name, hash, &partition) }

@@ -47,7 +47,8 @@ struct CollectionClear {
             collection.pointee.database, collection.pointee.owner.key, removing: collection.pointee.type, &context)
     }
 
-    /// Scans the collection and drops the plain cells that a clear covers. The result is that of `indexedCells`.
+    /// Scans the collection and drops the plain cells that the clear covers. Returns, as `indexedCells` does, the
+    /// remaining cells that the clear may change and the earliest stamp of the others.
     private func replaceTable(
         _ partition: inout Partition, _ context: inout ExecutionContext
     ) -> (affected: [DatabaseKey], earliestKept: Stamp?) {
@@ -98,7 +99,8 @@ struct CollectionClear {
         partition.faults.contains(.takesLargePaths) ? 1 : ClearIndex.cellsMin
     }
 
-    /// The survivors stay packed. If clears keep scanning many of them, they are unpacked for the index.
+    /// Removes the packed cells that the clear covers. The survivors stay packed, unless two clears in a row leave many
+    /// of them; they are then unpacked for the `ClearIndex`.
     private func clearPacked(_ partition: inout Partition) {
         collection.changePacked(&partition.ownedBytes) { $0.removeAll(where: frame.clears) { _ in } }
         guard collection.pointee.storage.packed.count >= cellsMin(&partition),
@@ -115,7 +117,8 @@ struct CollectionClear {
         collection.unpackAll(where: { _ in true }, &partition)
     }
 
-    /// For assertions. Large collections are not checked, so that a debug build has the complexity of a release build.
+    /// Whether a plain cell that the clear covers is left, for assertions. False for a large collection or one without
+    /// a `ClearIndex`, so that a debug build has the complexity of a release build.
     private var hasCoveredCells: Bool {
         guard collection.pointee.clearIndex != nil, collection.pointee.storage.count <= 2 * ClearIndex.cellsMin else {
             return false
@@ -127,10 +130,11 @@ struct CollectionClear {
 }
 
 extension FrameContext {
-    /// Whether a clear in this frame removes a plain value.
+    /// Whether a clear in this frame removes a plain value with the stamp `written`.
     func clears(_ written: Stamp) -> Bool { written < stamp && covers(written) }
 
-    /// Whether the frame's author had seen every write to a value whose latest write is at or below `latest`.
+    /// Whether the frame's author is certain to have seen every write to a value whose latest write is at or below
+    /// `latest`. False in case of doubt.
     func hasSeenAll(upTo latest: Stamp, in partition: inout Partition) -> Bool {
         if latest >= stamp || partition.holdsAhead && partition.causal.showsMore || !partition.faults.isEmpty {
             return false

@@ -19,12 +19,12 @@ public struct CollectionElement {
     public let value: StringValue
     /// Unique among the elements of one scan.
     public let id: UInt
-    /// For a hash field.
+    /// The deadline of a hash field, in Unix milliseconds; nil if it has none, and for other types.
     public let deadlineMilliseconds: Int64?
     /// The stamp of the latest write. Nil for the current frame's.
     let stamp: Stamp?
 
-    /// For a member of a sorted set.
+    /// The value as a number, which is the score of a member of a sorted set; 0 if it is not a number.
     public var score: Double {
         switch value {
         case .missing, .wrongType: 0
@@ -87,7 +87,7 @@ public struct CollectionHandle {
     /// Whether the key has an entry of another type too.
     public var isContested: Bool { collection.pointee.isContested }
 
-    /// For reading. A write needs `elementToChange`.
+    /// The handle of an element, for reading only. A write needs `elementToChange`.
     @inline(__always)
     public func element(_ name: ByteView) -> KeyHandle {
         KeyHandle(
@@ -95,7 +95,7 @@ public struct CollectionHandle {
             hash: key.partition.pointee.hash(of: name), name: name)
     }
 
-    /// The stamp of the element's latest write.
+    /// The stamp of the element's latest write, which is the draft's stamp if the current frame wrote it.
     public func stamp(of element: CollectionElement) -> Stamp {
         element.stamp ?? key.partition.pointee.draftStamp
     }
@@ -163,8 +163,8 @@ public struct CollectionHandle {
         return true
     }
 
-    /// Removes a member of a large sorted set with one search of its table. Returns false, and changes no cell, in all
-    /// but the simplest case.
+    /// The fast path for removing a member of a sorted set, with one search of its table. Returns false, and changes no
+    /// cell, unless the member is loose and plainly visible, is not the last one, and no draft is open.
     private func removePlainEntry(_ element: KeyHandle) -> Bool {
         guard type == .sortedSet, !key.drafts, collection.pointee.flaggedHorizon == 0, count > 1,
             let slot = element.slot, !slot.entry.mayBeHidden
@@ -223,7 +223,7 @@ public struct CollectionHandle {
         return end == count ? nil : UInt64(end)
     }
 
-    /// For an element of a hash, set or sorted set.
+    /// The position at which `visit(from:_:)` finds the element. Valid only for a hash, set or sorted set.
     public func position(of element: CollectionElement) -> UInt64 { collection.pointee.storage.hash(of: element.name) }
 
     /// A random element, or nil if the collection is empty.

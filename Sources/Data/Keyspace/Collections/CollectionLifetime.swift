@@ -17,7 +17,8 @@ extension UnsafeMutablePointer<Collection> {
     @inline(never)
     private func findMarks() -> SlotPosition? { pointee.storage.find(.empty, pointee.storage.marksHash) }
 
-    /// The earliest time at which any element expires, as of the last frame.
+    /// The earliest time at which any element expires under the collection's own TTL, as of the last frame; nil for
+    /// never.
     var firstEnd: Int64? { marksCell?.entry.firstEndOfMarks }
 
     /// The deadline that readers see, in Unix milliseconds; nil for never.
@@ -29,7 +30,7 @@ extension UnsafeMutablePointer<Collection> {
         return marksCell?.entry.unsettledState?.hiding(before: pointee.flaggedHorizon).lifetime.deadline(of: nil)
     }
 
-    /// Writes before this time have expired; zero if none has.
+    /// The collection's expiry horizon at the given time: writes stamped before it have expired. Zero if none has.
     func horizon(at unixMilliseconds: Int64) -> Int64 {
         guard pointee.owner.hasDeadline, pointee.owner.deadlineMilliseconds <= unixMilliseconds,
             let entry = marksCell?.entry
@@ -62,7 +63,7 @@ extension UnsafeMutablePointer<Collection> {
         return !hasSurvivor
     }
 
-    /// Whether the flagged horizon hides all of an element.
+    /// Whether all writes of the element are before `flaggedHorizon`, so that nothing of it is visible.
     @inline(__always)
     func hides(_ entry: Entry) -> Bool { pointee.flaggedHorizon != 0 && !entry.outlives(pointee.flaggedHorizon) }
 
@@ -83,7 +84,8 @@ extension UnsafeMutablePointer<Collection> {
 }
 
 extension Entry {
-    /// For the cell that holds a collection's lifetime marks.
+    /// The earliest expiry according to the lifetime marks in this entry, which must be a collection's marks cell; nil
+    /// for never.
     var firstEndOfMarks: Int64? {
         kind == .marked ? MarkedValue(self).marks.firstEnd(of: nil) : unsettledState?.lifetime.firstEnd(of: nil)
     }
@@ -133,7 +135,8 @@ struct CollectionLifetime {
 
     // MARK: at the end of a frame
 
-    /// Writes the record of the marks, if the frame has created the collection, set its deadline, or written under one.
+    /// Writes the record of the lifetime marks, if the frame has created the collection, set its deadline, or written
+    /// to it while it has a deadline. Removes the marks if the collection is now empty.
     func writeRecord() {
         guard collection.pointee.database < Limits.databasesMax else { return }
         guard collection.count > 0 else { return clearMarks() }
@@ -172,7 +175,7 @@ struct CollectionLifetime {
         cell(.empty, collection.pointee.storage.marksHash).compose([.clear] + mark, keepsEpoch: true)
     }
 
-    /// The frame has removed the last element without a whole-collection clear.
+    /// Removes the lifetime marks, after the frame has removed the last element without a whole-collection clear.
     private func clearMarks() {
         guard let position = collection.marksCell, position.entry.stamp < partition.pointee.draftStamp,
             collection.pointee.flaggedHorizon == 0, !collection.pointee.owner.hasDeadline
@@ -212,8 +215,9 @@ struct CollectionLifetime {
         }
     }
 
-    /// For the sweep. Waits until the collection has settled, because a frame in flight could still extend the
-    /// deadline. Skips a partly expired element: removing the part writes a value, which could overwrite a client's.
+    /// Removes the expired elements of a partly expired collection, for the sweep. Does nothing until the collection
+    /// has settled, because a frame in flight could still extend the deadline. Skips a partly expired element: removing
+    /// the part writes a value, which could overwrite a client's.
     func removeExpiredPart() {
         let cut = partition.pointee.settleCut
         let now = context.pointee.nowMilliseconds
@@ -235,7 +239,8 @@ struct CollectionLifetime {
 }
 
 extension UnsafeMutablePointer<Collection> {
-    /// Writes of `body` bypass the draft and do not count as an access of the key.
+    /// Calls `body` with the collection's `CollectionLifetime`. The writes of `body` do not yield to concurrent writes
+    /// (see `draftYields`), and do not count as an access of the key.
     @inline(never)
     func withLifetime(
         _ partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>,

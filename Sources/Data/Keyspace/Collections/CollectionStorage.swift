@@ -35,11 +35,13 @@ struct CollectionStorage: ~Copyable {
     @inline(__always)
     func find(_ name: ByteView, _ hash: UInt64) -> SlotPosition? { table.find(name, hash) }
 
-    /// Offers `accepts` the cells that may have this hash.
+    /// Returns the first loose cell that may have this hash and satisfies `accepts`. Cells with other hashes may be
+    /// tested too.
     @inline(__always)
     func find(_ hash: UInt64, where accepts: (Entry) -> Bool) -> SlotPosition? { table.find(hash, where: accepts) }
 
-    /// Visits the cells from a position to the end of its bucket. Returns the next position, or nil after the last bucket.
+    /// Visits the loose cells from a position to the end of its bucket. Returns the next position, or nil after the
+    /// last bucket.
     @inline(__always)
     func visitLoose(_ position: UInt64, _ body: (SlotPosition) -> Void) -> UInt64? { table.visit(position, body) }
 
@@ -52,7 +54,8 @@ struct CollectionStorage: ~Copyable {
     @inline(__always)
     mutating func setGone(_ entry: Entry, _ isGone: Bool) { table.setGone(entry, isGone) }
 
-    /// Takes a cell out without freeing it. The caller adjusts the counts, or discards the remaining cells.
+    /// Takes a loose cell out of the table without freeing it. The caller must adjust the table's counts of gone and
+    /// volatile cells, or discard the remaining cells.
     mutating func detach(_ entry: Entry, _ hash: UInt64, _ arena: inout Arena) {
         if let slot = table.find(hash, where: { $0.address == entry.address }) { detach(slot, hash, &arena) }
     }
@@ -62,7 +65,8 @@ struct CollectionStorage: ~Copyable {
         table.remove(slot, hash, &arena)
     }
 
-    /// Continues a resize, which otherwise only inserts do. Returns the change of `bucketBytes`.
+    /// Continues a resize of the table, which otherwise only inserts do, or starts shrinking a sparse one. Returns the
+    /// change of `bucketBytes`.
     @inline(__always)
     mutating func tidy(_ arena: inout Arena, _ pages: PageSource) -> Int {
         let before = table.bucketBytes
@@ -147,14 +151,16 @@ struct CollectionStorage: ~Copyable {
         }
     }
 
-    /// The loose cells must have been freed. Nothing else may be called afterwards.
+    /// Frees the packed blocks and the table's buckets. The loose cells must have been freed, and the storage must not
+    /// be used afterwards.
     mutating func freeBlocksAndBuckets(_ partition: inout Partition) {
         partition.ownedBytes -= packed.footprintBytes
         _ = packed.free()
         freeBuckets(&partition)
     }
 
-    /// When the partition ends: frees everything that is not in its arena, except what the loose cells own.
+    /// Frees the storage's memory outside the partition's arena, except what the loose cells own. Call when the
+    /// partition is destroyed.
     mutating func releaseArrays(_ pages: PageSource) {
         _ = packed.free()
         table.releaseArrays(pages)
@@ -199,7 +205,7 @@ extension UnsafeMutablePointer<Collection> {
         partition.forget(slot, looseCells, hash)
     }
 
-    /// Leaves the collection empty. The caller owns the returned cells.
+    /// Moves all cells to a new storage on the heap, and leaves the collection empty. The caller owns the result.
     func detachCells(_ ownedBytes: inout Int) -> UnsafeMutablePointer<CollectionStorage> {
         emptyOrder(&ownedBytes)
         forgetClearIndex()

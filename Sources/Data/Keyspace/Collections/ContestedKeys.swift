@@ -96,7 +96,8 @@ extension KeyHandle {
         if winner != .string { deleteHiddenString() }
     }
 
-    /// For the sweep. Skips a key that has not settled, because a frame may still change which type wins.
+    /// Removes the values that the winning type hides, after the sweep has found expired data under the key. Skips a
+    /// key that has not settled, because a frame may still change which type wins.
     func deleteLosersOfExpired() {
         let cut = isStandalone ? .distantFuture : partition.pointee.settleCut
         guard values.all.allSatisfy({ $0.stamp <= cut }),
@@ -129,6 +130,7 @@ extension Entry {
         kind == .collection ? isClosed || collection.hasAnythingToRemove : !isDeletedByDraft && holdsValue
     }
 
-    /// The stamp of the latest write that is still part of the cell.
+    /// The stamp of the latest client write that is still part of the cell; `distantFuture` if the current frame has
+    /// drafted the cell.
     var written: Stamp { isDrafted ? .distantFuture : unsettledState?.cell.writtenByClient ?? stamp }
 }

@@ -46,15 +46,16 @@ extension UnsafeMutablePointer<Collection> {
         pointee.order = nil
     }
 
-    /// After all cells were removed.
+    /// Empties the order. Call after all cells were removed.
     func emptyOrder(_ ownedBytes: inout Int) { pointee.order?.pointee.removeAll(isKnown: true, &ownedBytes) }
 
-    /// After a change of many cells. The next reader rebuilds the order.
+    /// Discards the order, so that the next reader rebuilds it. Call after a change of many cells.
     func forgetOrder(_ ownedBytes: inout Int) { pointee.order?.pointee.removeAll(isKnown: false, &ownedBytes) }
 
     // MARK: before a cell changes
 
-    /// Call before the named cell changes, whether or not it exists.
+    /// Takes the named cell out of the order, and queues it for reinsertion. Call before the cell changes, whether or
+    /// not it exists.
     @inline(__always)
     func leaveOrder(_ name: ByteView, _ hash: UInt64, _ ownedBytes: inout Int) {
         if pointee.order == nil, pointee.type.isOrdered { makeOrder(&ownedBytes) }
@@ -63,7 +64,7 @@ extension UnsafeMutablePointer<Collection> {
         leaveOrder(entry, hash, &ownedBytes)
     }
 
-    /// Call before this entry changes.
+    /// Takes the entry out of the order, and queues it for reinsertion. Call before the entry changes.
     func leaveOrder(_ entry: Entry, _ hash: UInt64, _ ownedBytes: inout Int) {
         if pointee.order == nil, pointee.type.isOrdered { makeOrder(&ownedBytes) }
         pointee.order?.pointee.changed.append(hash)
@@ -159,7 +160,7 @@ extension UnsafeMutablePointer<Collection> {
 }
 
 extension Entry {
-    /// For a member of a sorted set.
+    /// The entry's value as a number, which is the score of a member of a sorted set.
     var score: Double {
         switch kind {
         case .integer: Double(integer)

@@ -53,7 +53,8 @@ extension UnsafeMutablePointer<Collection> {
 
     // MARK: reclaiming memory
 
-    /// Frees expired fields whose deadline is causally stable. Returns their count and the earliest remaining deadline.
+    /// Frees expired fields whose deadline is causally stable, up to `fieldsReclaimedMax`. Returns their count and the
+    /// earliest remaining deadline, which is `.max` if there is none.
     func reclaimFields(
         at unixMilliseconds: Int64, _ partition: inout Partition
     ) -> (count: Int, earliestMilliseconds: Int64) {
@@ -76,7 +77,7 @@ extension UnsafeMutablePointer<Collection> {
         return (count, .max)
     }
 
-    /// Per hash and slice of the sweep.
+    /// The most fields of one hash that one slice of the sweep frees.
     private static var fieldsReclaimedMax: Int { 4096 }
 }
 
@@ -92,7 +93,8 @@ extension OrderedTree {
 }
 
 extension KeyValues {
-    /// Runs before a reader looks for the key's collections.
+    /// Flags the expired fields of the key's hash as gone, and the key too if no field is left. Call before looking up
+    /// the key's collections.
     func hideExpiredFields(at unixMilliseconds: Int64, _ ownedBytes: inout Int) {
         guard let collection = collection(.hash) else { return }
         collection.hideExpiredFields(at: unixMilliseconds, &ownedBytes)

@@ -8,13 +8,14 @@ extension KeyHandle {
     @inline(__always)
     var values: KeyValues { partition.pointee.openValues(self.database, name, hash) }
 
-    /// The entry of the collection that readers see under the key's name.
+    /// The entry of the collection that readers see under the key's name, loaded from the tier if it is cold. Nil if
+    /// there is none, and on an element's handle.
     @inline(__always)
     func shownCollection() -> Entry? {
         collection != nil || partition.pointee.collections.isEmpty ? nil : findShownCollection(loads: true)
     }
 
-    /// The same, but a cold collection stays a stub.
+    /// Like `shownCollection`, but a cold collection stays a stub.
     @inline(__always)
     func shownCollectionOrStub() -> Entry? {
         collection != nil || partition.pointee.collections.isEmpty ? nil : findShownCollection(loads: false)
@@ -52,7 +53,8 @@ extension KeyHandle {
         if !collection.pointee.isTouched, collection.isExpired(at: nowMilliseconds) {
             if !any.isGone { partition.pointee.announceExpiry(database, name, &context.pointee) }
             table.pointee.setGone(any, true)
-            // The end of the next frame keeps the flag only if the collection had expired by this time.
+            // Record the time: the end of the next frame keeps the key flagged as gone only if the collection had
+            // expired by then.
             partition.pointee.sweep.lookedMilliseconds = nowMilliseconds
             // Flags the expired elements, so that the next reader need not search for a survivor again.
             _ = flagExpiredElements(of: collection)
@@ -60,7 +62,7 @@ extension KeyHandle {
         return nil
     }
 
-    /// Returns whether an element is left.
+    /// Flags the collection's expired elements as gone. Returns whether a visible element is left.
     private func flagExpiredElements(of collection: UnsafeMutablePointer<Collection>) -> Bool {
         collection.withLifetime(partition, context) { $0.flagExpiredElements() }
         return collection.count > 0
@@ -113,7 +115,8 @@ extension KeyHandle {
         }
     }
 
-    /// EXPIRE, and PERSIST with `Lifetime.never`.
+    /// Sets the deadline of the key's visible collection, in Unix milliseconds: EXPIRE, or PERSIST with
+    /// `Lifetime.never`.
     func setCollectionDeadline(_ milliseconds: Int64) {
         guard let collection = shownCollection()?.collection else { return }
         _ = partition.pointee.stampForWrite(&context.pointee)
@@ -154,20 +157,23 @@ extension KeyHandle {
         return liveEntryOrStub() == nil ? .missing : .wrongType
     }
 
-    /// For a command that modifies an existing collection.
+    /// The key's collection, for a command that modifies an existing one. If found, it counts as accessed and as
+    /// changed by the frame, and any hidden values of other types are removed.
     public func changeCollection(_ type: ValueType) -> CollectionAccess {
         let found = access(type)
         if case .found(let handle) = found {
             noteAccess(handle.collection.pointee.owner)
             partition.pointee.touch(handle.collection)
-            // Only a draft builds on an element's visible value instead of its raw entry.
+            // Some elements are partly expired, so use a draft: only a drafted write builds on an element's visible
+            // value instead of its raw entry.
             if handle.collection.pointee.flaggedHorizon != 0 { openDraft() }
             if handle.collection.pointee.isContested { deleteValues(otherThan: type) }
         }
         return found
     }
 
-    /// For a command that adds elements. Nil if the key holds another type.
+    /// The key's collection, created if it is missing, for a command that adds elements. Nil if the key holds another
+    /// type.
     public func makeCollection(_ type: ValueType) -> CollectionHandle? {
         switch changeCollection(type) {
         case .found(let handle): return handle
@@ -181,7 +187,8 @@ extension KeyHandle {
             emptied.pointee.isRefilled = true
             return CollectionHandle(key: self, collection: emptied)
         }
-        // Other nodes may still have elements and a deadline that this node reclaimed with the expired key.
+        // Write a clear even for a missing key: other nodes may still have elements and a deadline that this node
+        // reclaimed with the expired key.
         deleteCollections()
         let collection = partition.pointee.makeCollection(
             type, database: database, key: name, hash: hash, access: context.pointee.access.initialWord)

@@ -5,7 +5,7 @@ import A2Base
 import A2CRDT
 
 struct KeyValues {
-    /// The database's.
+    /// The table of the key's database.
     let table: UnsafeMutablePointer<Table>
     let key: ByteView
     let hash: UInt64
@@ -33,7 +33,7 @@ struct KeyValues {
         table.pointee.find(hash) { $0.kind == .collection && $0.matches(key) && $0.valueType == type }?.entry
     }
 
-    /// The collection must be open: see `Partition.openValues`.
+    /// The key's collection of this type, or nil. It must be open: see `Partition.openValues`.
     func collection(_ type: ValueType) -> UnsafeMutablePointer<Collection>? { owner(of: type)?.collection }
 
     /// In the order of their types.

@@ -24,7 +24,8 @@ public enum ListName {
         to name: inout ByteBuffer, left: ByteView?, right: ByteView?, _ stamp: Stamp, number: UInt64,
         from end: ListEnd = .right
     ) {
-        // Another region may push onto the same end of the empty list.
+        // Even in an empty list the name records the side of the push, because another region may push onto the same
+        // end concurrently.
         if left == nil, right == nil, end == .left {
             return compose(into: &name, prefix: .empty, side: before, stamp: stamp, number: number)
         }
@@ -151,7 +152,8 @@ public enum ListName {
         return 11 + bytes
     }
 
-    /// Nil unless the name is one step, exactly as `write` spells it.
+    /// Decodes a name that is exactly one step, as `write` encodes it; nil for any other name. Without `isEnded`, the
+    /// name must lack its terminating byte.
     @inline(__always)
     static func onlyStep(of name: ByteView, isEnded: Bool = true) -> Step? {
         let shortestBytes = isEnded ? 11 : 10

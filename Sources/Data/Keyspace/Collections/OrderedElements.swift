@@ -7,7 +7,8 @@ public enum ListEnd: Sendable {
 }
 
 extension CollectionHandle {
-    /// The handle of an element that is about to be written.
+    /// The handle of an element that is about to be written. Pass false for `isNews` if the write leaves the value
+    /// unchanged, so that listeners need no notification.
     @inline(__always)
     public func elementToChange(_ name: ByteView, isNews: Bool = true) -> KeyHandle {
         noteWrite(isNews: isNews)
@@ -55,7 +56,8 @@ extension CollectionHandle {
         return ranks.countBefore(loose: { isBelow($0.rank) }, packed: { isBelow($0.score.orderedBits) })
     }
 
-    /// How many members have a name that sorts before this one, where all scores are the same.
+    /// The number of members whose name sorts before `name`, or also equals it with `includingEqual`. All members must
+    /// have the same score, as for ZRANGEBYLEX.
     public func count(before name: ByteView, includingEqual: Bool) -> Int {
         func isBefore(_ other: ByteView) -> Bool { other < name || includingEqual && other == name }
         return ranks.countBefore(loose: { isBefore($0.entry.key) }, packed: { isBefore($0.name) })
@@ -120,7 +122,8 @@ extension CollectionHandle {
 
     // MARK: lists
 
-    /// Inserts an element before the one now at `place`.
+    /// Inserts an element before the one now at `place`, or appends it if `place` is the count. `end` is the side of a
+    /// push, which determines the name of an empty list's first element.
     public func insert(_ value: NewValue, at place: Int, from end: ListEnd = .right) {
         let ranks = ranks
         let stamp = key.partition.pointee.stampForWrite(&key.context.pointee)
@@ -133,7 +136,7 @@ extension CollectionHandle {
         set(key.context.pointee.elementText.view, to: value)
     }
 
-    /// Like `visit`, but it spells no name.
+    /// Like `visit`, but passes only the values, which avoids decoding the names of packed elements.
     public func visitValues(_ places: Range<Int>, reversed: Bool = false, _ body: (StringValue) -> Bool) {
         guard type == .list, ranks.looseCount == 0 else { return visit(places, reversed: reversed) { body($0.value) } }
         collection.pointee.storage.packed.sequence.visitTexts(places, reversed: reversed) { body(.bytes($0)) }

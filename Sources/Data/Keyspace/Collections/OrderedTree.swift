@@ -57,7 +57,8 @@ struct OrderedTree: ~Copyable {
         self.root = top
     }
 
-    /// Small collections have one leaf, which grows with them.
+    /// Returns the root, after doubling its capacity if it is a full leaf below the normal size; nil for an empty tree.
+    /// A small collection thus has one leaf that grows with it.
     private mutating func roomyRoot() -> TreeNode? {
         guard let root, root.isLeaf, root.count == root.capacity, root.capacity < TreeNode.leafCapacity else {
             return root

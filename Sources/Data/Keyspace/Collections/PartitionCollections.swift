@@ -23,7 +23,7 @@ struct CollectionList {
     var contestedCells = WaitingKeys()
     /// Keys with two types in which the sweep found expired data.
     var expiredContests: Set<DatabaseKey> = []
-    /// Hashes that have fields with a deadline.
+    /// The number of hashes that have fields with a deadline.
     var expiringHashes = 0
     var abandoned = AbandonedTables()
     /// The total size of the partition's `StagedCollection`s.
@@ -120,7 +120,7 @@ extension Partition {
         owner(of: place)?.openCollection(database: place.database, &self)
     }
 
-    /// The entry of that collection.
+    /// The key's entry that owns the collection to which this cell belongs; nil if there is none.
     func owner(of place: CellPlace) -> Entry? {
         values(place.database, place.key, hash(of: place.key)).owner(of: place.type)
     }
@@ -167,7 +167,8 @@ extension Partition {
         collections.hasPending = false
     }
 
-    /// Writes the cleanup records that peers' frames have made necessary.
+    /// Writes the cleanup records that peers' frames have made necessary: it removes types hidden by an expired value,
+    /// the expired part of collections, and consumer groups that outlived a concurrent remove.
     public mutating func writeAmendments(_ context: inout ExecutionContext) {
         for key in exchange(&collections.expiredContests, with: []).sorted() {
             withHandle(key, &context) { $0.deleteLosersOfExpired() }
@@ -242,7 +243,7 @@ extension UnsafeMutablePointer<Collection> {
         let owner = pointee.owner
         let database = pointee.database
         if pointee.isContested { return partition.showWinner(database, owner.key, pointee.storage.hash(of: owner.key)) }
-        // Listeners may already have been notified of its expiry.
+        // An expired key stays flagged as gone, because listeners may already have been notified of its expiry.
         let isGone = count == 0 || owner.isGone && isExpired(at: partition.sweep.lookedMilliseconds)
         if isGone != owner.isGone { partition.changeableTable(database).pointee.setGone(owner, isGone) }
         if isWritten, pointee.type == .set {

@@ -8,7 +8,8 @@ import A2CRDT
 final class StagedCollection {
     private let partition: UnsafeMutablePointer<Partition>
     private let cells: UnsafeMutablePointer<Collection>
-    /// Not counted as used memory yet; otherwise a RENAME would evict keys for its second copy.
+    /// The memory of the staged cells. It is not counted as used memory yet; otherwise a RENAME would evict keys for
+    /// its second copy.
     private var bytes = 0
 
     init(_ type: ValueType, database: Int, in partition: UnsafeMutablePointer<Partition>) {
@@ -42,13 +43,13 @@ final class StagedCollection {
         return true
     }
 
-    /// The packed cells must have been added with the stamp zero.
+    /// Gives all packed cells this stamp. They must have been added with the stamp zero.
     func setPackedStamps(to stamp: Stamp) { cells.pointee.storage.packed.setStamps(to: stamp) }
 
     /// Swaps the staged cells with the collection's. A later `discard` frees the collection's former cells.
     func exchangeCells(with collection: UnsafeMutablePointer<Collection>) {
         partition.pointee.touch(collection)
-        // The lifetime marks stay.
+        // The collection keeps its lifetime marks, so move them to the staged cells before the swap.
         if let position = collection.marksCell {
             let marks = position.entry
             let hash = collection.pointee.storage.marksHash
@@ -61,11 +62,12 @@ final class StagedCollection {
         cells.pointee.order = order
         collection.forgetLatestWrites()
         collection.forgetClearIndex()
-        // These deadlines are not indexed under the key's hash yet.
+        // The deadlines of the new cells are not in the deadline index under the key's hash yet, so make the sweep
+        // visit the key.
         if collection.pointee.storage.volatileCount > 0 { partition.pointee.noteDeadline(0, hash: 0, in: collection) }
     }
 
-    /// Call exactly once, last.
+    /// Frees the cells that this object holds. Call exactly once, after all other methods.
     func discard() {
         partition.pointee.collections.stagedBytes -= bytes
         partition.pointee.free(cells.pointee.owner)

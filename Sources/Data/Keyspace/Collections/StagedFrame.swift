@@ -30,7 +30,8 @@ public final class StagedFrame {
         bookmark = reader.bookmark
     }
 
-    /// Returns whether more of these records may be staged.
+    /// Stages up to `cellsMax` further records. Returns true if it stopped only at that limit, and false at the end of
+    /// `records` or at a record that cannot be staged.
     public func stage(_ records: ByteView, cellsMax: Int, _ context: UnsafeMutablePointer<ExecutionContext>) -> Bool {
         guard key.database < partition.pointee.databaseCount, var reader = rest(of: records) else { return false }
         let cells = cells ?? StagedCollection(key.type, database: key.database, in: partition)
@@ -55,15 +56,16 @@ public final class StagedFrame {
             && key.key.withView { $0 == place.key }
     }
 
-    /// Call once, whether or not the cells were taken.
+    /// Frees the staged cells. Call once, whether or not `install` has succeeded.
     public func discard() { cells.take()?.discard() }
 
-    /// A reader of the records that are not staged.
+    /// A reader of the records that are not staged yet; nil if `records` is shorter than the staged part.
     func rest(of records: ByteView) -> ByteReader? {
         offset <= records.count ? ByteReader(records, offset: offset, bookmark: bookmark) : nil
     }
 
-    /// Call after merging the clear. Returns false, and changes nothing, if an element has survived it.
+    /// Swaps the staged cells into the key's collection. Call after merging the clear. Returns false, and changes
+    /// nothing, if an element has survived the clear.
     func install(_ context: UnsafeMutablePointer<ExecutionContext>) -> Bool {
         let collection = key.withPlace { partition.collectionToChange(of: $0, context) }
         guard let cells, collection.pointee.storage.count == (collection.marksCell == nil ? 0 : 1) else { return false }

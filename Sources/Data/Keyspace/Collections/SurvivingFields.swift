@@ -7,7 +7,7 @@ import A2CRDT
 
 struct SurvivingFields {
     private var hashes: Set<UInt64> = []
-    /// No flag changes before this time.
+    /// The earliest remaining deadline of these fields. Before this time none of them changes its visibility.
     private var nextEndMilliseconds = Int64.max
 
     /// To be called for each field that enters the order.
@@ -23,7 +23,8 @@ struct SurvivingFields {
         if !hashes.isEmpty { hashes.remove(hash) }
     }
 
-    /// Removes and returns the fields whose flags may be out of date. The caller takes them into the order again.
+    /// Removes and returns the hashes of all tracked fields if the visibility of any may have changed between the two
+    /// times; otherwise nil. The caller reinserts them into the hash's order.
     mutating func takeDue(from former: Int64, to unixMilliseconds: Int64) -> Set<UInt64>? {
         guard !hashes.isEmpty, unixMilliseconds >= nextEndMilliseconds || unixMilliseconds < former else { return nil }
         defer { self = SurvivingFields() }

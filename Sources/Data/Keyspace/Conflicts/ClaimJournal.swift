@@ -21,7 +21,7 @@ public struct ClaimJournal: ~Copyable {
         }
 
         let keyHash: UInt64
-        /// Zero for any cell of the key.
+        /// The hash of the one element that the intent covers; zero if it covers every cell of the key.
         let elementHash: UInt64
         let client: UInt64
         let kind: Conflict.Kind
@@ -36,7 +36,7 @@ public struct ClaimJournal: ~Copyable {
 
     struct CellHashes {
         let key: UInt64
-        /// Zero for a string, and for all elements of a collection.
+        /// The hash of the element's name. Zero for a string, and to denote all elements of a collection.
         var element: UInt64
 
         func overlaps(_ other: CellHashes) -> Bool {
@@ -51,7 +51,8 @@ public struct ClaimJournal: ~Copyable {
             /// The new value depends on the one that it replaces, so even a concurrent write without a claim is a
             /// conflict.
             case overwrite
-            /// An increment has created the key. That claims every write but increments of the same cell.
+            /// An increment has created the key. The claim conflicts with every concurrent write except increments of
+            /// the same cell.
             case firstIncrement
         }
 
@@ -85,7 +86,7 @@ public struct ClaimJournal: ~Copyable {
     private var latestOverwriteStamp = Stamp.zero
     /// Own writes up to this stamp may have had claims that are not in the ring.
     private var forgottenStamp = Stamp.zero
-    /// Claims of this node or of a peer that could not be compared with all concurrent writes.
+    /// The number of claims, of this node or of a peer, that could not be compared with all concurrent writes.
     public var uncheckedCount = 0
     private var ring = UnsafeMutableBufferPointer<Claim>(start: nil, count: 0)
     private var start = 0
@@ -94,7 +95,7 @@ public struct ClaimJournal: ~Copyable {
     /// The most claims that one partition keeps. All partitions together then use 12 MB.
     private static let countMax = 1024
     private static let draftedMax = 128
-    /// How far `withdrawGrant` looks back.
+    /// The number of latest claims that `withdrawGrant` searches.
     private static let recentCount = 64
 
     deinit { ring.deallocate() }
@@ -143,7 +144,7 @@ public struct ClaimJournal: ~Copyable {
 
     fileprivate mutating func add(_ intent: Intent) {
         isDrafting = true
-        // A script that reads many keys mostly writes the last ones.
+        // Drop the oldest intents: a script that reads many keys mostly writes the last ones.
         if intents.count == Self.draftedMax { intents.removeFirst(Self.draftedMax / 2) }
         if intents.last != intent { intents.append(intent) }
     }
@@ -199,7 +200,8 @@ public struct ClaimJournal: ~Copyable {
         draftedCount = 0
     }
 
-    /// Withdraws the client's claim to have created the key. Returns whether it has already been counted as a conflict.
+    /// Withdraws the client's claim to have created the key. Returns true if that claim was already closed, normally
+    /// because it has been counted as a conflict.
     fileprivate mutating func withdrawGrant(ofKey hash: UInt64, by client: UInt64) -> Bool {
         if isDrafting { intents.removeAll { $0.keyHash == hash && $0.kind == .granted } }
         for index in (max(start, end - Self.recentCount)..<end).reversed()
@@ -275,8 +277,8 @@ public struct ClaimJournal: ~Copyable {
 
     // MARK: Frames of peers
 
-    /// Closes and returns the claims that a record contradicts: the earliest, or for a pop of all elements each of them.
-    /// `place` is the record's, or a cell that it stands for.
+    /// Closes and returns the claims that a peer's record contradicts: only the earliest, or all of them if the record
+    /// clears a whole collection. `place` is the record's place, or that of a cell that the record stands for.
     mutating func takeClaims(
         against record: RecordSummary, at place: CellPlace, in frame: FrameContext, seed: UInt64, faults: Faults
     ) -> [Claim] {
@@ -300,7 +302,8 @@ public struct ClaimJournal: ~Copyable {
         if place.part != .whole { found = [found[found.count - 1]] }
         let claims = found.map { self[$0] }
         for index in found { self[index].isOpen = false }
-        // One lock or update may have written several cells.
+        // One lock or update may have written several cells of the key. Close its other claims too, so that it counts
+        // as one conflict.
         for index in start..<end where earliest.kind != .taken && self[index].stamp == earliest.stamp {
             if self[index].cell.key == cell.key, self[index].kind != .taken { self[index].isOpen = false }
         }
@@ -315,17 +318,19 @@ extension CellPlace {
 }
 
 extension Partition {
-    /// Call once the frame's records are complete.
+    /// Keeps the claims of the current frame, and marks their records. Call once the frame's records are complete.
     @inline(__always)
     public mutating func commitClaims(_ context: inout ExecutionContext) {
         guard claims.isDrafting else { return }
         claims.commit(draftStamp, records: &context.records, isSingleWrite: !context.drafts, seed: hashSeed)
     }
 
-    /// Call after a restart, because neither the log nor a snapshot has claims.
+    /// Notes that the claims of all earlier local writes are unknown. Call after a restart, because neither the log nor
+    /// a snapshot has claims.
     public mutating func forgetEarlierClaims() { claims.forget(upTo: latestOwnStamp) }
 
-    /// Call when the client's transaction starts to run.
+    /// Makes the frame's writes to the keys that the client watches into claims. Call when the client's transaction
+    /// starts to run.
     public mutating func claimWatchedKeys(client: UInt64, database: Int) {
         for hash in isStandalone ? [] : watches.hashes(of: client) {
             claims.add(
@@ -339,7 +344,8 @@ extension Partition {
 extension KeyHandle {
     private var claimHash: UInt64 { ClaimJournal.hash(ofKey: hash, database: database) }
 
-    /// Whether a write of this key may be a claim.
+    /// Whether a write of this key may be a claim. True whenever the current frame has an intent on any key of the
+    /// partition.
     @inline(__always)
     var mayBeClaimed: Bool { partition.pointee.claims.isDrafting }
 
@@ -374,7 +380,8 @@ extension KeyHandle {
 
     public func claimWhatWasRead() { if mayBeClaimed { partition.pointee.claims.noteWrite(ofKey: claimHash) } }
 
-    /// The key that the client has created is a counter, not a lock. Returns whether a conflict was counted for it.
+    /// Withdraws the client's claim to have created the key, when the key turns out to be a counter, not a lock.
+    /// Returns whether a conflict was already counted for that claim.
     public func withdrawGrant(by client: UInt64) -> Bool {
         partition.pointee.claims.withdrawGrant(ofKey: claimHash, by: client)
     }

@@ -40,7 +40,8 @@ struct ConflictSearch {
         }
     }
 
-    /// `handle` is the cell that the frame sets to `value`.
+    /// Announces a conflict if `value`, which the frame sets in the cell of `handle`, loses to a different and later
+    /// local value.
     func compare(_ value: ByteView, with handle: KeyHandle) {
         guard context.pointee.reportsConflicts, let entry = handle.slot?.entry, entry.stamp > frame.stamp else {
             return
@@ -64,7 +65,8 @@ struct ConflictSearch {
         let conflict = Conflict(
             .overwritten, at: place, own: .init(dot, latest), rival: .init(frame.stamp, value), client: 0)
         for case .conflict(let claimed) in context.pointee.announcements {
-            // The conflicts that the claims have revealed come first among the announcements.
+            // Do not report a conflict that a claim has already revealed. Those conflicts precede all `overwritten`
+            // ones among the announcements.
             if claimed.kind == .overwritten { break }
             if claimed.key == conflict.key, claimed.rival.stamp == frame.stamp { return }
         }
@@ -73,7 +75,8 @@ struct ConflictSearch {
 
     private func announce(_ conflict: Conflict) { context.pointee.announcements.append(.conflict(conflict)) }
 
-    /// Delivery is not causal: a third node's write or a state may have brought the frame's effect first.
+    /// Whether the frame's effect on the cell may have arrived before the frame, through a third node's clear or a
+    /// state transfer. That is possible because delivery is not causal.
     private func isKnownIndirectly(_ place: CellPlace) -> Bool {
         if partition.pointee.faults.contains(.ignoresIndirectOrder) { return false }
         return partition.pointee.causal.mayHoldAhead(frame.stamp)
@@ -81,7 +84,8 @@ struct ConflictSearch {
                 && partition.pointee.causal.receiver.pendingClears.covers(frame.stamp, of: DatabaseKey(place))
     }
 
-    /// Reads the entries directly, because a handle would expire them.
+    /// The first 64 bytes of the cell's value, if that is still the one written at `stamp`; otherwise nil. Reads the
+    /// entry directly, because a handle would expire it.
     private func value(at place: CellPlace, writtenAt stamp: Stamp) -> ByteView? {
         var isFound = false
         context.pointee.text.removeAll()

@@ -22,7 +22,8 @@ extension UnsafeMutablePointer<Collection> {
 }
 
 extension Entry {
-    /// For a key's entry. Edits without a root cell take no part in a type conflict.
+    /// Whether this entry of a key holds a document without a root cell. The edits of such a document take no part in a
+    /// type conflict.
     var lacksRoot: Bool { valueType.hasRootCell && !isClosed && !collection.holdsRoot }
 }
 
@@ -53,7 +54,7 @@ public struct OrderedCells {
 
     public var count: Int { ranks.count }
 
-    /// The number of the first cell of each form that does not sort before the name.
+    /// The numbers of the first loose cell and of the first packed cell that do not sort before the name.
     public func numbers(from name: ByteView) -> (loose: Int, packed: Int) {
         let packedCount = ranks.packedCount == 0 ? 0 : collection.pointee.storage.packed.sequence.countBefore(name)
         return (ranks.looseCountBefore(name), ranks.looseCount + packedCount)
@@ -61,7 +62,7 @@ public struct OrderedCells {
 
     public var looseCount: Int { ranks.looseCount }
 
-    /// The name lasts only for the call.
+    /// Calls `body` with the cell of this number. The element's name is valid only during the call.
     public func withCell<Result>(_ number: Int, _ body: (CollectionElement) -> Result) -> Result {
         guard number >= ranks.looseCount else {
             let entry = ranks.loose(number).entry
@@ -76,7 +77,7 @@ public struct OrderedCells {
         collection.pointee.storage.packed.sequence.cell(at: number - ranks.looseCount, scratch)
     }
 
-    /// Whether the cell may be an edit that has arrived before its value.
+    /// Whether the cell may be an edit that has arrived before the value that it edits.
     public func mayBeEarly(_ number: Int) -> Bool {
         withCell(number) { $0.stamp.map { key.partition.pointee.causal.mayHaveOvertaken($0) } ?? false }
     }

@@ -8,7 +8,7 @@ import A2CRDT
 
 /// The documents of a partition that may have stray edits.
 struct StrayEdits {
-    /// When to look at each, as a time of the settle cut in Unix milliseconds.
+    /// When to search each document for stray edits: once the settle cut has reached this time, in Unix milliseconds.
     private var dueMilliseconds: [DatabaseKey: Int64] = [:]
     private(set) var earliestMilliseconds = Int64.max
 
@@ -23,7 +23,8 @@ struct StrayEdits {
         if !dueMilliseconds.isEmpty { dueMilliseconds[Self.key(of: document)] = nil }
     }
 
-    /// A search visits every cell, so a large document that is written all the time is searched less often.
+    /// Schedules a search of the document, unless one is scheduled. A search visits every cell, so it is delayed by a
+    /// millisecond per cell, and a large document that is written all the time is searched less often.
     fileprivate mutating func schedule(_ document: UnsafeMutablePointer<Collection>, after milliseconds: Int64) {
         let key = Self.key(of: document)
         guard dueMilliseconds[key] == nil else { return }
@@ -68,7 +69,8 @@ extension Partition {
 }
 
 extension CollectionHandle {
-    /// Returns false if some may be left.
+    /// Drafts the removal of the settled stray edits that `find` lists. Returns false if stray edits may be left, so
+    /// that the document must be searched again.
     fileprivate func removeStrayEdits(_ find: (CollectionHandle) -> [Int]) -> Bool {
         // Wait while a part has expired, since expiry removes it first. Wait during a type conflict too: without its
         // latest edit, the document could lose against the other type.

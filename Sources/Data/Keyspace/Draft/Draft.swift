@@ -41,9 +41,10 @@ struct DraftedKey {
     let table: UnsafeMutablePointer<Table>
     /// The entry now in the key's slot.
     var entry: Entry
-    /// The entry from before the frame; equal to `entry` while the key is deleted.
+    /// The entry from before the frame; nil if there was none. The same as `entry` if the frame has only deleted the
+    /// key.
     var old: Entry?
-    /// Saves the stamp of `old` while that field holds the key's number.
+    /// Saves the stamp of `old` while that entry's stamp field holds the key's number in the draft.
     var oldStamp = Stamp.zero
     /// The frame's increment; with `hasExactSum`, its index in `exactSums`.
     var sum: Int64 = 0
@@ -55,7 +56,7 @@ struct DraftedKey {
     var hasExactSum = false
     /// No client asked to delete this value, so the clear begins no HyperLogLog epoch.
     var keepsEpoch = false
-    /// Rolled back by a later FLUSHDB.
+    /// A later FLUSHDB in the same frame has rolled back these writes, so the commit skips the key.
     var isDropped = false
 
     init(hash: UInt64, table: UnsafeMutablePointer<Table>, database: Int, entry: Entry, old: Entry?) {
@@ -66,7 +67,7 @@ struct DraftedKey {
         self.old = old
     }
 
-    /// The frame now sets the whole value, which includes its earlier changes.
+    /// Notes that the frame sets the whole value, which supersedes its earlier changes to the key.
     @inline(__always)
     mutating func set() {
         effect = [.clears, .sets]
@@ -230,7 +231,8 @@ struct Draft: ~Copyable {
 
     // MARK: net effects
 
-    /// `creates`: the key had no visible value, so the increment starts from zero.
+    /// Adds an increment to the key with this number. `creates` means that the key had no visible value, so the
+    /// increment starts from zero.
     @inline(__always)
     mutating func add(_ amount: Int64, to number: UInt32, creates: Bool) {
         let key = keys[number]

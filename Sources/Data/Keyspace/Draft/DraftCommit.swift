@@ -43,7 +43,8 @@ extension PartitionDraft {
         context.pointee.leavesAccessAlone = leavesAccessAlone
     }
 
-    /// A key that the frame has written may also hold a collection.
+    /// Updates the type conflicts of the keys that the frame has written, because such a key may also hold a
+    /// collection.
     private func noteNeighboursOfDrafted() {
         var number = partition.pointee.draftedKeys.first
         while number != Chain.end {
@@ -126,7 +127,7 @@ extension PartitionDraft {
         }
         if key.effect.contains(.sets) || key.effect.isEmpty { return true }
         guard partition.pointee.isStandalone else { return false }
-        // See `KeyHandle.isOvertaken`.
+        // The drafted entry is not final if the frame's stamp is past the old deadline; see `KeyHandle.isOvertaken`.
         guard let old = key.old, old.hasDeadline, !key.effect.contains(.clears) else { return true }
         return old.deadlineMilliseconds > partition.pointee.draftStamp.unixMilliseconds
     }
@@ -146,7 +147,7 @@ extension PartitionDraft {
         partition.pointee.free(old)
     }
 
-    /// Restores the entry from before the frame. Returns nil if there was none.
+    /// Restores the entry from before the frame, and returns its slot; nil if there was no such entry.
     func putBack(_ key: UnsafeMutablePointer<DraftedKey>) -> SlotPosition? {
         let entry = key.pointee.entry
         let table = key.pointee.table
@@ -215,7 +216,7 @@ extension PartitionDraft {
 }
 
 extension DraftedKey {
-    /// The record of a draft whose entry stays.
+    /// Appends the record for a key whose drafted entry is kept as its final state.
     @inline(never)
     fileprivate func appendRecord(for handle: KeyHandle) {
         let deadline = entry.effectiveDeadline

@@ -7,11 +7,11 @@ import A2CRDT
 
 struct DraftedFlush {
     let database: Int
-    /// The database's, or that of a collection in it.
+    /// The flushed table: that of the database, or of a collection in it.
     let table: UnsafeMutablePointer<Table>
     /// The table as it was before the frame.
     let aside: UnsafeMutablePointer<Table>
-    /// Rolled back by a later FLUSHDB.
+    /// A later FLUSHDB in the same frame has rolled back this flush, so the commit skips it.
     var isDropped = false
 }
 

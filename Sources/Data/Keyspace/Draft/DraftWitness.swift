@@ -73,9 +73,10 @@
             } while partition.arena.liveBytes < entryBytes
         }
 
-        /// No frame may be under way.
+        /// Copies the partition's state, after loading its cold values and freeing its expired keys. No frame may be
+        /// under way.
         public init(of partition: inout Partition, _ context: inout ExecutionContext) {
-            // A rollback need not restore a stub.
+            // Load all cold values first, because a rollback need not restore a stub.
             partition.loadEverything()
             var counts: [Int] = []
             var found: [DraftWitness.Key] = []

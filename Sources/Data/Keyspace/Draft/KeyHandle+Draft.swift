@@ -23,14 +23,14 @@ extension KeyHandle {
         context.pointee.draftYields = !isStandalone
     }
 
-    /// The cell's slot, whether visible or not.
+    /// The cell's slot, whether visible or not; nil if it has no entry. A cold string is loaded from the tier first.
     @inline(__always)
     var slot: SlotPosition? {
         guard let position = slotOrStub else { return nil }
         return loaded(position)
     }
 
-    /// The same for callers that only replace or remove the value.
+    /// Like `slot`, but a cold string stays a stub. For callers that only replace or remove the value.
     @inline(__always)
     var slotOrStub: SlotPosition? { table.pointee.find(name, hash) }
 
@@ -134,7 +134,8 @@ extension KeyHandle {
         return number
     }
 
-    /// The block's reference passes to the entry.
+    /// Drafts an entry that holds `block`, and returns the key's number in the draft. The caller's reference to the
+    /// block passes to the entry.
     private func draft(_ position: SlotPosition?, _ block: CountedBlock, deadline: Int64?) -> UInt32 {
         let number = draft(position, .shared, valueLength: 8, deadline: deadline)
         draftedEntry(number).block = block
@@ -278,7 +279,7 @@ extension KeyHandle {
 
     // MARK: EXPIRE and PERSIST
 
-    /// The key must exist.
+    /// Drafts a new deadline, or its removal for nil. The key must exist.
     func draftDeadline(_ milliseconds: Int64?, _ position: SlotPosition) {
         let number: UInt32
         if position.entry.isDrafted {

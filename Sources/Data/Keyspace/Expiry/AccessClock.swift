@@ -86,7 +86,8 @@ public struct AccessClock: Sendable {
         var word = touched(former, &random)
         if !countsFrequency, former & Self.probationFlag == 0 {
             let idleSeconds = idleSeconds(former)
-            // The key was already used in this second. The peers know of that use even if it was a write, by its frame.
+            // The key was already used in this second. The peers know of that use: a read was reported, and a write
+            // sent a frame.
             if idleSeconds == 0 { return former }
             if idleSeconds <= round.seconds { word |= former & ~Self.useMask }
         }
@@ -106,7 +107,7 @@ public struct AccessClock: Sendable {
 
 /// A period in which a key's reads are reported to the peers once, and under LFU again whenever its counter changes.
 public struct ReportRound: Equatable, Sendable {
-    /// From 1 to 3.
+    /// The round's number, which cycles from 1 to 3; 0 if reads are not reported.
     let number: UInt8
     public let seconds: UInt8
 

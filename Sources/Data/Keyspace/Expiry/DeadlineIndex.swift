@@ -34,7 +34,8 @@ struct DeadlineIndex: ~Copyable {
         }
     }
 
-    /// The first range that is due, from the one with `position` on.
+    /// The first range of hashes that has a deadline at or before the given time, starting with the range that contains
+    /// `position`; nil if there is none.
     func firstDue(from position: UInt64, at nowMilliseconds: Int64) -> ClosedRange<UInt64>? {
         var node = leaf(of: position)
         while bounds[node] > nowMilliseconds {

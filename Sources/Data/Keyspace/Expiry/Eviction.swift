@@ -48,7 +48,8 @@ public struct VolatileCount {
 
     public init() {}
 
-    /// Returns the bytes once all keys have been seen. The caller holds the partition's lock.
+    /// Examines up to `bucketsLeft` buckets, and decrements that count. Returns the total bytes once all keys have been
+    /// seen, and nil until then. The caller must hold the partition's lock.
     public mutating func step(_ partition: inout Partition, bucketsLeft: inout Int) -> Int? {
         while database < min(partition.databaseCount, Limits.databasesMax) {
             guard bucketsLeft > 0 else { return nil }
@@ -80,7 +81,7 @@ public struct EvictionSampler {
     private let policy: EvictionPolicy
     public private(set) var best: EvictionCandidate?
     public private(set) var sampledCount = 0
-    /// While the tier has room, evicting a cold key frees only its stub.
+    /// Whether cold keys are skipped, because while the tier has room, evicting one frees only its stub.
     public var sparesColdKeys = false
 
     public init(_ policy: EvictionPolicy) { self.policy = policy }
@@ -136,7 +137,8 @@ public struct EvictionSampler {
     private func score(
         _ entry: Entry, replica: Replica, clock: AccessClock, random: inout SeededRandom
     ) -> UInt64 {
-        // Keys last written here go first: a node evicts its own writes before those of its peers.
+        // Among equally cold keys, those last written here go first: a node evicts its own writes before those of its
+        // peers.
         let own: UInt64 = entry.stamp.replica == replica ? 1 : 0
         switch policy {
         case .noEviction: return 0

@@ -17,7 +17,8 @@ public enum ExpiredSelection: Sendable {
 }
 
 public final class ExpiredRemoval {
-    /// Strings, fields and whole collections. The values of a key with several types are consecutive.
+    /// The cells selected for removal: strings, fields and whole collections. The values of a key with several types
+    /// are consecutive.
     private(set) var selected: [DatabaseKey] = []
     /// Cells in which a concurrent DEL has left only an EXPIRE, by their latest stamp. No scan finds them, because
     /// their entries have no deadline.
@@ -36,7 +37,8 @@ public final class ExpiredRemoval {
     /// The most fields that one step of a scan selects from one hash.
     static let fieldsMax = 4096
 
-    /// Selects from one bucket. Returns the next bucket's position, or nil after the last.
+    /// Adds the expired keys and fields of one bucket to `selected`. Returns the next bucket's position, or nil after
+    /// the last.
     func selectExpired(
         in partition: inout Partition, selection: ExpiredSelection, database: Int, from position: UInt64,
         through last: UInt64 = .max,
@@ -66,7 +68,8 @@ public final class ExpiredRemoval {
         return next
     }
 
-    /// An expired value that hides other types is removed only together with them.
+    /// Adds the expired key to `selected`, and announces its expiry. If its value hides other types, it is selected
+    /// only together with them.
     private func selectKey(
         in partition: inout Partition, entry: Entry, end: Int64, database: Int, selection: ExpiredSelection,
         context: inout ExecutionContext
@@ -144,7 +147,8 @@ public final class ExpiredRemoval {
         orphans.insert(DatabaseKey(place), awaiting: modified)
     }
 
-    /// A step of the sweep.
+    /// Adds the `orphans` whose grace period has ended to `selected`, if they are unchanged and young. The others that
+    /// are due are forgotten.
     func selectOrphans(_ partition: borrowing Partition, at now: Int64) {
         while let (stamp, cell) = orphans.pop(where: {
             $0.unixMilliseconds <= now - partition.causal.waitMilliseconds(after: $0)
@@ -160,7 +164,8 @@ public final class ExpiredRemoval {
         }
     }
 
-    /// For a node at maxmemory. Resumes the previous search and returns the number of buckets examined.
+    /// Selects expired keys for a node at maxmemory. Resumes the previous search, and returns the number of buckets
+    /// examined.
     public func search(
         _ partition: inout Partition, for selection: ExpiredSelection, bucketsMax: Int,
         _ context: inout ExecutionContext
@@ -258,7 +263,7 @@ extension CausalState {
         ExpiredRemoval.graceMilliseconds * (stamp.replica == replica ? 1 : 2)
     }
 
-    /// `end` is the time at which the entry expired.
+    /// Whether `selection` permits removing the entry now. `end` is the time at which the entry expired.
     fileprivate func mayRemove(_ entry: Entry, end: Int64, _ selection: ExpiredSelection, _ now: Int64) -> Bool {
         let wait = selection == .overdue ? waitMilliseconds(after: entry.stamp) : 0
         guard end <= now - wait else { return false }

@@ -51,7 +51,7 @@ extension Partition {
         deadlines.note(deadline, hash: collection.map { $0.pointee.storage.hash(of: $0.pointee.owner.key) } ?? hash)
     }
 
-    /// No key here expires earlier, unless a sweep is under way.
+    /// A lower bound on the deadlines in the partition. It is not valid while a sweep is under way.
     public var earliestDeadlineMilliseconds: Int64 { mutating get { deadlines.earliestMilliseconds } }
 
     /// The sweep has nothing to do before this time, unless the partition is written.
@@ -60,16 +60,18 @@ extension Partition {
         return sweep.isUnderWay ? .min : sweep.startMilliseconds(&self, &context)
     }
 
-    /// No key or field here expires earlier.
+    /// A lower bound on the deadlines of the partition's keys and fields that is always valid; 0 while a sweep is under
+    /// way.
     public var nextExpiryMilliseconds: Int64 { mutating get { sweep.isUnderWay ? 0 : deadlines.earliestMilliseconds } }
 
-    /// Call while no sweep is under way. A partition without deadlines needs no index.
+    /// Adapts the deadline index to the number of keys; a partition without deadlines gets the smallest index. Call
+    /// only while no sweep is under way.
     mutating func resizeDeadlineIndex() {
         let count = deadlines.earliestMilliseconds == .max ? 0 : keyCount
         deadlines.resize(keyCount: count)
     }
 
-    /// Frees an entry whose owned memory has passed to another.
+    /// Frees an entry without its owned memory, such as a shared block, which has passed to another entry.
     mutating func freeShell(_ entry: Entry) {
         if Self.ownsMemory(entry) { owningEntries -= 1 }
         arena.free(entry.address, entry.allocatedBytes)
@@ -86,7 +88,8 @@ extension Partition {
         if position.entry.kind == .collection, !position.entry.isClosed, position.entry.collection.pointee.isTouched {
             return
         }
-        // A command that only reads a hash leaves it as it is.
+        // An expired field is freed only if the frame changes its hash anyway; a command that only reads leaves the
+        // hash as it is.
         let collection = collection(of: table)
         if let collection, !collection.pointee.isTouched { return }
         let database = collection?.pointee.database ?? table - tables

@@ -12,14 +12,17 @@ final class ExpirySweep {
     private var range: ClosedRange<UInt64>?
     private var database = 0
     private var position: UInt64 = 0
-    /// When a slice or a reader last looked at an expired key.
+    /// When the sweep last ran a slice, or a reader last found an expired key. A key that had expired by then stays
+    /// flagged as gone, because listeners may have been notified.
     var lookedMilliseconds = Int64.min
     var hasForgotten = false
     /// The number of keys visited since the sweep began.
     private var visited = 0
-    /// Keys freed, or only flagged as gone because a member may still lack the deadline.
+    /// The number of keys that this sweep has freed, or only flagged as gone because a member may still lack the
+    /// deadline.
     private var reclaimed = 0
-    /// The earliest time for the next sweep, and the pause after a sweep that found little.
+    /// The earliest time for the next sweep. `restMilliseconds` is the pause between sweeps, which doubles after one
+    /// that found little.
     private var nextMilliseconds = Int64.min
     private var restMilliseconds: Int64 = 100
 
@@ -226,8 +229,9 @@ extension CausalState {
     /// Whether an expired key can be freed: its deadline is causally stable, so no member can hold a write that extends
     /// it. A key with history is freed only as a whole, after it has settled.
     func mayReclaim(_ entry: Entry, _ nowMilliseconds: Int64) -> Bool {
-        // Freeing is not logged. If a snapshot missed this key, replaying a write from before its expiry would create it
-        // again, without a deadline. With peers, the settle cut does not advance during a walk and has the same effect.
+        // Freeing is not logged, so it must wait while a snapshot is written. If the snapshot missed this key,
+        // replaying a write from before its expiry would create it again, without a deadline. With peers, no test is
+        // needed, because the settle cut does not advance during a snapshot.
         if isStandalone, isWalked { return false }
         if entry.kind == .collection {
             let time = isStandalone ? nowMilliseconds : settleCut.unixMilliseconds

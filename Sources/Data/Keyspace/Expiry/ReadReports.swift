@@ -31,7 +31,7 @@ public struct ReadReports: ~Copyable {
         return true
     }
 
-    /// The results of several partitions may be concatenated.
+    /// Removes and returns the encoded reports. The results of several partitions may be concatenated.
     public mutating func take() -> [UInt8] {
         defer { bytes.removeAll() }
         return bytes.isEmpty ? [] : bytes.array

@@ -6,16 +6,17 @@ import A2Base
 
 /// One index in one partition. A higher module adds the structures that queries use.
 open class DerivedIndex {
-    /// The checksum of its definition.
+    /// The checksum of the index's definition.
     public let fingerprint: UInt32
     public let prefixes: [[UInt8]]
-    /// In the order of their first writes, so that a simulation replays.
+    /// The keys to reindex, in the order of their first writes, so that a simulation is deterministic.
     private var dirtyKeys: [[UInt8]] = []
     private var isDirty: Set<[UInt8]> = []
     private var dirtyBytes = 0
-    /// Its share of `PartitionIndexes.footprintBytes`.
+    /// The bytes of this index that `PartitionIndexes.footprintBytes` currently includes.
     fileprivate var countedBytes = 0
-    /// How often a write has made a key dirty. A reader that keeps up with this count reaches the end of the list.
+    /// The number of times that a write has added a dirty key. Reindexing at least as many keys as this count grows
+    /// keeps the list from growing.
     public fileprivate(set) var writeCount = 0
 
     /// As in Redis, no other database has indexes.
@@ -39,7 +40,7 @@ open class DerivedIndex {
     /// Queues the key for reindexing. Returns the memory that this added, in bytes; 0 if the key was already dirty.
     @discardableResult
     public final func markDirty(_ key: ByteView) -> Int {
-        // The cells of one collection are announced one after the other.
+        // The cells of one collection are announced consecutively, so test the last key first.
         if dirtyKeys.last?.withView({ $0 == key }) == true { return 0 }
         let name = key.array
         guard isDirty.insert(name).inserted else { return 0 }
@@ -61,7 +62,8 @@ open class DerivedIndex {
 }
 
 public struct PartitionIndexes {
-    /// One bit for each byte with which an indexed key can begin: the only test that other writes pay for.
+    /// One bit for each byte with which an indexed key can begin. Writes of keys that begin with another byte pay only
+    /// for this test.
     private var firstBytes = InlineArray<4, UInt64>(repeating: 0)
     public private(set) var isEmpty = true
     public private(set) var all: [DerivedIndex] = []
@@ -120,7 +122,7 @@ public struct PartitionIndexes {
         }
     }
 
-    /// Call after an index has read keys.
+    /// Updates `footprintBytes` with the index's present size. Call after the index has reindexed keys.
     public mutating func recountBytes(of index: DerivedIndex) {
         let bytes = index.footprintBytes
         footprintBytes += bytes - exchange(&index.countedBytes, with: bytes)
@@ -151,7 +153,7 @@ extension Partition {
 }
 
 extension KeyHandle {
-    /// Deletes a key in a frame that deletes other keys too.
+    /// Deletes the key through the draft and emits `del`, for a frame that deletes other keys too.
     public func deleteAmongOthers() {
         context.pointee.drafts = true
         _ = deleteAndNotify()

@@ -16,7 +16,7 @@ import A2CRDT
 /// The writes in the partition that a record's author had observed.
 protocol ObservedWrites {
     func covers(_ dot: Stamp) -> Bool
-    /// The cut of the record's frame; nil if this node is writing that frame.
+    /// The stable cut that the record's frame announces; nil if this node is writing that frame.
     var frameCut: Stamp? { get }
 }
 
@@ -188,7 +188,8 @@ extension KeyHandle {
 
     // MARK: with peers
 
-    /// Continues an existing run.
+    /// Applies an increment that continues one of the counter's runs, in place. Returns false, and changes nothing, if
+    /// the record does more, the run is missing, a sum overflows, or the key has expired.
     @inline(__always)
     private func extendRun(_ entry: Entry, _ record: PlainRecord, _ stamp: Stamp) -> Bool {
         guard !record.clears, !record.setsBase, record.resetCount == 0, !record.runStart.isZero else { return false }

@@ -4,16 +4,17 @@ import A2Base
 import A2CRDT
 
 public struct ExecutionContext: ~Copyable {
-    /// Unix milliseconds, read once per loop iteration, so it is the same for every command of a batch.
-    /// Deadlines are compared with it.
+    /// Unix milliseconds, read once per loop iteration, so it is the same for every command of a batch. Deadlines are
+    /// compared with it.
     public var nowMilliseconds: Int64 = 0 { didSet { wallMilliseconds = nowMilliseconds } }
-    /// The time of stamps, stream ids and relative TTLs. It differs only after `replayPrimary`.
+    /// The time for stamps, stream ids and relative TTLs. It differs from `nowMilliseconds` only after `replayPrimary`.
     public private(set) var wallMilliseconds: Int64 = 0
     /// The records of the frame being drafted.
     public var records = ByteBuffer(capacity: 4096)
     /// A large record of this frame was not written, because the node has neither peers nor a log.
     public var hasOmittedRecord = false
-    /// The node has a log.
+    /// Whether large records must be written even on a standalone node, because a log or a batch of a strong keyspace
+    /// reads them.
     public var keepsLargeRecords = false
     /// Several commands or keys share the frame, so writes go into the draft.
     public var drafts = false
@@ -43,12 +44,13 @@ public struct ExecutionContext: ~Copyable {
     public var frameBytes: UInt64 = 0
     /// The memory that the node has granted to the running command or draft. The executor returns it after the commit.
     public var grantedBytes = 0
-    /// For the one command that runs next.
+    /// The prepared result of the large COPY, RENAME or STORE that runs next; nil for other commands.
     public var preparedStore: PreparedStore?
-    /// For the one frame that is merged next.
+    /// The staged cells of the peer's frame that is merged next; nil if it has none.
     public var stagedFrame: StagedFrame?
 
-    /// How far the times above are ahead of Unix time. It is 0 except in a strong keyspace whose clocks were set.
+    /// How far `nowMilliseconds` and `wallMilliseconds` are ahead of Unix time. It is 0 except in a strong keyspace
+    /// whose clocks were set.
     public var clockOffsetMilliseconds: Int64 = 0
 
     /// Scratch buffer for rendering a value that is stored in another form.

@@ -16,7 +16,7 @@ extension KeyHandle {
         return Stub(entry).fingerprint
     }
 
-    /// Nil for a missing key.
+    /// The fingerprint of this handle's key, hashed with the secret `key`; nil for a missing key.
     public func fingerprint(key: (UInt64, UInt64)) -> UInt128? {
         if let collection = peekCollection() {
             var sum: UInt128 = 0
@@ -37,7 +37,8 @@ extension KeyHandle {
 }
 
 extension CollectionHandle {
-    /// Adds some cells to the key's fingerprint. Returns the position of the next ones.
+    /// Adds the fingerprints of some cells, from `position` on, to `sum`. Returns the position of the next cells, or
+    /// nil after the last.
     public func addFingerprints(from position: CellPosition, key clusterKey: (UInt64, UInt64), to sum: inout UInt128)
         -> CellPosition?
     {

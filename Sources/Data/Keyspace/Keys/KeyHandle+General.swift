@@ -37,7 +37,7 @@ extension KeyHandle {
             partition.pointee.causal.rememberUnseen(delta, of: DatabaseKey(place), by: author)
         }
         if slot?.entry.kind == .general {
-            // A second reference to the patches would make a copy of them.
+            // Drop this copy of the state: with a second reference, the merge would copy the patches.
             before = KeyState()
             let isMerged = InPlaceString(self)?.merge(delta, stamp: author.stamp) { $0.apply(delta, author: author) }
             if isMerged != true { become(state.applying(delta, author: author)) }
@@ -79,7 +79,7 @@ extension KeyHandle {
         return sum
     }
 
-    /// The current value for INCR.
+    /// The current value as an integer, for INCR; 0 for a missing key. Throws if the value is not an integer.
     func integer(of live: SlotPosition?) throws(IncrementFailure) -> Int64 {
         guard let entry = live?.entry else { return 0 }
         switch value(of: entry) {

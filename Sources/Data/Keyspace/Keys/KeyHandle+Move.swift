@@ -2,7 +2,7 @@
 import A2Base
 
 extension KeyHandle {
-    /// Writes this key's value and deadline to `destination`, replacing whatever is there. The key exists.
+    /// Writes this key's value and deadline to `destination`, replacing whatever is there. This key must exist.
     public func copy(to destination: KeyHandle) {
         let change: DeadlineChange = deadlineMilliseconds.map { .at(milliseconds: $0) } ?? .none
         let isRaw = liveEntry()?.entry.isRaw ?? false

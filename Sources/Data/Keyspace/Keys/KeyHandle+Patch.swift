@@ -29,7 +29,8 @@ extension KeyHandle {
         return length + suffix.count
     }
 
-    /// The memory for the copies that a patch makes of a large string, which has `length` bytes afterwards.
+    /// An estimate of the bytes that a patch allocates for copies of a large string, whose new length is `length`; 0 if
+    /// it needs no large copy.
     ///
     /// With peers, the string is kept as a base and as its visible value until it has settled, which copies it again.
     public func copiedBytes(ofPatchTo length: Int) -> Int {
@@ -75,7 +76,7 @@ extension KeyHandle {
         return length
     }
 
-    /// SETBIT. The caller has read the old bit.
+    /// SETBIT. It does not return the old bit, so the caller must read that first.
     public func setBit(at offset: Int, to bit: Bool) {
         deleteLosers()
         if drafts {
@@ -205,7 +206,8 @@ extension KeyHandle {
 }
 
 extension Entry {
-    /// In place while no connection is sending the block and it has room; into a larger copy otherwise.
+    /// Extends the entry's shared block to `length` bytes with zeros, and returns its bytes for writing. The block is
+    /// first copied if it lacks room or has another reference, as from a connection that is sending it.
     fileprivate func extendBlock(to length: Int, _ ownedBytes: inout Int) -> UnsafeMutablePointer<UInt8> {
         isRaw = true
         var block = self.block

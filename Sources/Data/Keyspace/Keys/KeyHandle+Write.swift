@@ -267,7 +267,7 @@ extension KeyHandle {
         partition.pointee.noteDeadline(deadline, hash: hash, in: collection)
     }
 
-    /// EXPIREAT. The caller has checked that the key exists and that the time is in the future.
+    /// EXPIREAT. The key must exist, and the time must be in the future.
     public func setDeadline(milliseconds: Int64) { changeDeadline(to: milliseconds) }
 
     /// PERSIST. Returns whether there was a deadline.

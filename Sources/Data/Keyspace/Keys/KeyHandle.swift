@@ -11,7 +11,7 @@ public struct KeyHandle {
     /// The element's collection; nil for a key.
     let collection: UnsafeMutablePointer<Collection>?
     public let hash: UInt64
-    /// The key's, or the element's.
+    /// The name of the key, or of the element if `collection` is set.
     public let name: ByteView
 
     @inline(__always)
@@ -70,7 +70,7 @@ public struct KeyHandle {
             part: isDeadline ? .deadline : .element, element: name)
     }
 
-    /// The same key's place in another database.
+    /// The handle of the key with the same name in another database.
     public func inDatabase(_ database: Int) -> KeyHandle {
         precondition(database < partition.pointee.databaseCount, "the partition has no database \(database)")
         return KeyHandle(partition: partition, context: context, database: database, hash: hash, name: name)
@@ -130,8 +130,8 @@ extension KeyHandle {
         return nil
     }
 
-    /// Writes whose author had not seen the deadline survive it. A deleted key's history is not visible. May convert
-    /// the entry to another form.
+    /// Whether readers see the entry. Writes whose author had not seen the deadline survive it, and a deleted key's
+    /// history is not visible. May convert the entry to another form.
     private func isVisible(_ position: SlotPosition) -> Bool {
         let entry = position.entry
         let now = nowMilliseconds
@@ -236,11 +236,13 @@ extension KeyHandle {
         public let isRaw: Bool
         public let footprintBytes: Int
         public let accessWord: UInt32
-        /// A packed element has no entry; `entry` is then that of its key.
+        /// Whether this describes a packed element. It has no entry of its own, so `entry` is then that of its
+        /// collection's key.
         public var isPacked = false
     }
 
-    /// The deadline, if the key has a write that may outlive it.
+    /// The key's deadline if its latest write is stamped at or after it, and so may outlive it; otherwise nil. Always
+    /// nil on a standalone node.
     public var deadlineWithSurvivors: Int64? {
         guard !isStandalone, let deadline = deadlineMilliseconds, let stamp = describe()?.stamp else { return nil }
         return stamp.unixMilliseconds >= deadline ? deadline : nil

@@ -13,7 +13,8 @@ extension PlainRecord {
         return true
     }
 
-    /// Adds an increment and the deadline that it leaves in force, which is `deadline` where the frame sets one.
+    /// Adds an increment to the record, and the deadline that stays in force: `deadline` if the frame sets one,
+    /// otherwise the entry's. Returns false if the general path is needed.
     @inline(__always)
     mutating func addIncrement(
         _ amount: Int64, setting deadline: Int64? = nil, _ entry: Entry?, _ partition: UnsafeMutablePointer<Partition>

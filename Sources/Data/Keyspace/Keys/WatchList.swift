@@ -22,7 +22,7 @@ struct WatchList {
     private let seed: UInt64
     private(set) var isEmpty = true
     private var watchesByHash: [UInt64: [Watch]] = [:]
-    /// The hashes of what each client watches.
+    /// For each client, the hashes of the keys that it watches.
     private var hashesByClient: [UInt64: [UInt64]] = [:]
 
     init(seed: UInt64) { self.seed = seed }
@@ -47,7 +47,8 @@ struct WatchList {
         isEmpty = hashesByClient.isEmpty
     }
 
-    /// `removing` is set if the write only removed from the value of that type; clients that saw another ignore it.
+    /// Marks the key's watches as written. `removing` is set if the write only removed from the value of that type; it
+    /// then affects only clients that saw that type when they began to watch.
     @inline(never)
     mutating func markWritten(database: Int, key: ByteView, removing type: ValueType?) {
         let hash = keyHash(key, seed: seed)

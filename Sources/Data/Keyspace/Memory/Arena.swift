@@ -54,10 +54,10 @@ public struct Arena: ~Copyable {
 struct BlockMemory {
     fileprivate let allocator: UnsafeMutablePointer<SpanAllocator>?
 
-    /// For cells outside a partition.
+    /// Memory from the heap instead of an arena, for cells that belong to no partition.
     static var heap: BlockMemory { BlockMemory(allocator: nil) }
 
-    /// The block has room for every length that `Arena.roundedUp` rounds to the same size.
+    /// Allocates a block of `Arena.roundedUp(bytes)` bytes, so its contents may grow up to that size.
     @inline(always)
     func allocate(_ bytes: Int) -> UnsafeMutableRawPointer {
         guard bytes <= Arena.blockBytesMax, let allocator else {
@@ -88,13 +88,13 @@ struct BlockMemory {
 struct BlockRelocator {
     enum Scope {
         case evacuatingSpans
-        /// For tests.
+        /// Moves every block, for tests.
         case everything
     }
 
     private let memory: BlockMemory
     private let scope: Scope
-    /// A step takes about as long as a few cache misses.
+    /// The work left for this slice. A step takes about as long as a few cache misses.
     private(set) var stepsLeft: Int
     private(set) var movedCount = 0
 

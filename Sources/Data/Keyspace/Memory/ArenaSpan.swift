@@ -16,14 +16,14 @@ struct ArenaSpan {
 
     let address: UnsafeMutableRawPointer
 
-    /// Also the alignment, so that a block's address leads to its span.
+    /// The size of a span. It is also the alignment, so that a block's address leads to its span.
     @inline(always) static var bytes: Int { 64 << 10 }
     @inline(always) static var capacityBytes: Int { bytes - firstBlockOffset }
     @inline(always) private static var edgesOffset: Int { 24 }
     /// The edge bitmap has one extra word, always zero, which serves as the neighbour of the last block.
     @inline(always) private static var firstBlockOffset: Int { edgesOffset + bytes / 64 + 8 }
 
-    /// A span whose capacity is all taken.
+    /// Initializes a span at `address`, with its whole capacity counted as taken.
     init(initializing address: UnsafeMutableRawPointer, index: Int) {
         precondition(Int(bitPattern: address) % Self.bytes == 0, "a span that is not aligned")
         self.address = address
@@ -147,7 +147,8 @@ enum SizeClass {
     @inline(always)
     private static func stepBits(_ bytes: Int) -> Int { Int.bitWidth &- 5 &- bytes.leadingZeroBitCount }
 
-    /// Above `bytesMax`, blocks come from malloc, whose steps are 16 bytes.
+    /// The size of the block that is allocated for `bytes`. Above `bytesMax`, blocks come from malloc, whose steps are
+    /// 16 bytes.
     @inline(always)
     static func roundedUp(_ bytes: Int) -> Int {
         if bytes <= smallBytesMax { return (bytes &+ 7) & ~7 }

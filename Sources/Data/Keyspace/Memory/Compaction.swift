@@ -6,12 +6,14 @@ import A2Base
 import A2CRDT
 
 struct Compaction {
-    /// The spans are visited from the last, because the last takes the place of one that is released.
+    /// `selecting` and `reopening` visit the spans from last to first, because a released span is replaced in the list
+    /// by the last one.
     private enum Phase {
         case resting
         case selecting(spansLeft: Int, bytesLeft: Int)
         case moving
-        /// A span keeps blocks that the walk has missed, such as those of a collection that is being freed.
+        /// Allocation resumes in the spans that still have blocks. The walk misses some, such as those of a collection
+        /// that is being freed.
         case reopening(spansLeft: Int)
     }
 
@@ -23,7 +25,8 @@ struct Compaction {
 
     var isRunning: Bool { if case .resting = phase { false } else { true } }
 
-    /// A pass walks all keys, so it has to gain a share of the arena.
+    /// Begins a pass if it can gain more than a span and a sixteenth of the arena. A smaller gain does not pay for a
+    /// walk of all keys.
     mutating func beginIfWorthwhile(_ allocator: inout SpanAllocator) {
         if allocator.blockBytes == 0 { allocator.closeOpenRun() }
         guard !isRunning, allocator.reclaimableBytes > ArenaSpan.bytes + SizeClass.bytesMax,
@@ -31,7 +34,7 @@ struct Compaction {
             allocator.blockBytes != attempted.blockBytes || allocator.spanBytes < attempted.spanBytes
         else { return }
         attempted = (allocator.blockBytes, allocator.spanBytes)
-        // The moved bytes exist twice until the walk ends.
+        // Limit the bytes that one pass moves, because they exist twice until the walk ends.
         phase = .selecting(spansLeft: .max, bytesLeft: max(allocator.spanBytes / 4, 3 * ArenaSpan.bytes))
     }
 
@@ -50,7 +53,8 @@ struct Compaction {
 
     private mutating func select(in allocator: inout SpanAllocator, spansLeft: Int, bytesLeft: Int, stepsMax: Int) {
         allocator.closeOpenRun()
-        // The fuller spans stay, and receive blocks.
+        // Only spans with at least three quarters of the mean free space are emptied. The fuller spans stay, and
+        // receive the blocks.
         let sparseBytesMin = allocator.reclaimableBytes / max(allocator.spans.count, 1) * 3 / 4
         var spansLeft = min(spansLeft, allocator.spans.count)
         var bytesLeft = bytesLeft
@@ -96,7 +100,7 @@ private struct BlockWalk {
 
     private var database = 0
     private var position: UInt64 = 0
-    /// The open collections of the last bucket.
+    /// The open collections that were found in the most recently visited bucket, and whose cells remain to be walked.
     private var pending: [OpenCollection] = []
 
     /// Returns whether the walk has ended.

@@ -21,7 +21,7 @@ public struct LargestKeySearch: Sendable {
 
     public init() {}
 
-    /// The caller holds the partition's lock.
+    /// Continues the search by one slice. The caller must hold the partition's lock.
     public mutating func step(in partition: UnsafeMutablePointer<Partition>, databaseCount: Int) {
         var entriesLeft = Self.entriesPerStep
         while entriesLeft > 0, database < databaseCount {

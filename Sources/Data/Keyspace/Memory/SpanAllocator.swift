@@ -12,7 +12,7 @@ struct SpanAllocator: ~Copyable {
     /// The bytes of all blocks in spans.
     private(set) var blockBytes = 0
     private var sparseBytes = 0
-    /// A bit for each list that has a run.
+    /// One bit for each free list in `lists` that is not empty.
     private var occupied: UInt128 = 0
     /// The free runs, by size class.
     private let lists = UnsafeMutablePointer<FreeRun?>.allocate(capacity: UInt128.bitWidth)
@@ -33,7 +33,7 @@ struct SpanAllocator: ~Copyable {
     /// About what a complete compaction would gain.
     var reclaimableBytes: Int { sparseBytes + openBytes }
 
-    /// `bytes` is the size of a class.
+    /// Allocates a block. `bytes` must already be rounded up to a size class.
     @inline(always)
     mutating func allocate(_ bytes: Int) -> UnsafeMutableRawPointer {
         blockBytes &+= bytes
@@ -131,7 +131,7 @@ struct SpanAllocator: ~Copyable {
             last.index = span.index
             spans[span.index] = last
         }
-        // The open run may be empty, and then does not keep its span.
+        // An empty open run does not keep its span allocated, so forget it: it may point into this span.
         if openBytes == 0 { openStart = nil }
         pages.releaseSpan(span.address)
     }

@@ -39,7 +39,7 @@ struct BlockLookup {
     @inline(__always)
     subscript(slot: Int) -> SequenceBlock { items[slot].block }
 
-    /// The cell that was last passed to `mark`, unless a block has changed since.
+    /// The position that `mark` last bookmarked; nil if there is none, or a block has changed since.
     @inline(__always)
     var marked: (slot: Int, cursor: SequenceBlock.Cursor)? {
         guard let mark = bookmark?.pointee else { return nil }
@@ -135,7 +135,7 @@ struct BlockLookup {
         if isInMiddle { sumUp() }
     }
 
-    /// The caller owns the block. The slots of all others may change.
+    /// Removes the block at `slot` and returns it; the caller must free it. The slots of all other blocks may change.
     mutating func remove(at slot: Int) -> SequenceBlock {
         let block = items[slot].block
         blockBytes -= block.footprintBytes

@@ -26,7 +26,8 @@ struct CellHead {
     /// See `SequenceName.prefix`. An irregular name is the beginning of the body.
     @inline(__always) var prefix: UInt32 { shape & 0xFFFF }
     @inline(__always) var isOfStream: Bool { shape & 0x8000 != 0 }
-    /// Stamps descend among elements that were pushed to the left.
+    /// The sign of the usual stamp difference to the next cell: stamps descend among elements that were pushed to the
+    /// left.
     @inline(__always) private var direction: Int64 { prefix == SequenceName.leftPrefix ? -1 : 1 }
 
     @inline(__always)
@@ -115,7 +116,8 @@ struct CellHead {
         return number
     }
 
-    /// Becomes the neighbour's head. `at` moves over the link, which begins there, or ends there if `backwards`.
+    /// Changes this head to that of the next cell, or of the previous one if `backwards`. `at` must point to the start
+    /// of the link between them, or to its end if `backwards`, and is moved across it.
     @inline(always)
     mutating func follow(_ at: inout UnsafeMutablePointer<UInt8>, backwards: Bool) {
         let link = Self.read(&at, backwards: backwards)
@@ -165,7 +167,8 @@ struct CellHead {
 
     // MARK: names
 
-    /// A regular name is spelled in `scratch`, which needs `SequenceName.bytesMax`.
+    /// The cell's name. An irregular name is a view of `body`; a regular one is decoded into `scratch`, which needs
+    /// `SequenceName.bytesMax` bytes.
     @inline(__always)
     func name(body: UnsafeMutablePointer<UInt8>, _ scratch: UnsafeMutablePointer<UInt8>) -> ByteView {
         if prefix == 0 { return ByteView(start: body, count: Int(truncatingIfNeeded: minor)) }

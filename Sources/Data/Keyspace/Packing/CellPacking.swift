@@ -17,7 +17,8 @@ extension UnsafeMutablePointer<Collection> {
 
     // MARK: unpacking
 
-    /// Call before writing through the handle of an element, whether or not it exists.
+    /// Moves the element into an entry if it is packed, and lists it for packing at the end of the frame. Call before
+    /// writing through the handle of an element, whether or not it exists.
     @inline(never)
     func unpack(_ name: ByteView, _ hash: UInt64, _ partition: inout Partition) {
         if pointee.type.rules.hasStreamCells, !StreamName.isOfEntry(name) { return }
@@ -42,7 +43,7 @@ extension UnsafeMutablePointer<Collection> {
 
     // MARK: packing
 
-    /// At the end of a frame, before the order is updated.
+    /// Packs the loose cells that the frame has left plain. Call at the end of a frame, before the order is updated.
     @inline(__always)
     func packLooseCells(_ partition: inout Partition) {
         if pointee.storage.packed.isSmall, !pointee.storage.packed.named.fitsSmall(pointee.storage.count) {
@@ -51,7 +52,8 @@ extension UnsafeMutablePointer<Collection> {
         if !pointee.packable.isEmpty { packListedCells(&partition) }
     }
 
-    /// Loose cells count too, because a small collection is visited in one step.
+    /// Converts a small collection that has too many cells to the large form; a sorted set stops packing. Loose cells
+    /// count too, because a small collection is visited in one step.
     @inline(never)
     private func growIfFull(_ partition: inout Partition) {
         if pointee.storage.packed.named.fitsSmall(pointee.storage.count - (marksCell == nil ? 0 : 1)) { return }

@@ -35,10 +35,10 @@ struct CellSequence {
         !isStream && prefixes.isEmpty && blocks.high - blocks.low == 1 ? blocks[blocks.low] : nil
     }
 
-    /// The sequence must be empty.
+    /// Makes `block` the sequence's only block. The sequence must be empty.
     mutating func adopt(_ block: SequenceBlock) { blocks.insert(block, at: 0) }
 
-    /// Returns whether nothing is left.
+    /// Frees up to `blocksMax` blocks. Returns true once everything is freed.
     mutating func free(blocksMax: Int) -> Bool {
         for _ in 0..<min(blocksMax, blocks.high - blocks.low) { blocks.remove(at: blocks.high - 1).free(in: memory) }
         guard blocks.isEmpty else { return false }
@@ -61,7 +61,7 @@ struct CellSequence {
         fileprivate let slot: Int
         /// The first cell that does not sort before the name. Nil after the last block.
         fileprivate let cursor: SequenceBlock.Cursor?
-        /// Nil if there is no such cell.
+        /// The stamp of the cell with the searched name; nil if there is no such cell.
         let stamp: Stamp?
     }
 
@@ -164,13 +164,13 @@ struct CellSequence {
         PackedCell.withScratch { scratch in visitCursors(places, reversed: reversed) { body(cell($0, scratch)) } }
     }
 
-    /// The same for the values of a list.
+    /// Like `visit`, but passes only the values. For lists.
     @inline(__always)
     func visitTexts(_ places: Range<Int>, reversed: Bool, _ body: (ByteView) -> Bool) {
         visitCursors(places, reversed: reversed) { body($0.text) }
     }
 
-    /// Until `body` returns false.
+    /// Visits the stamps of the cells until `body` returns false.
     func visitStamps(_ body: (Stamp) -> Bool) {
         visitCursors(0..<count, reversed: false) { body(Stamp(rawValue: $0.head.stamp)) }
     }
@@ -202,7 +202,7 @@ struct CellSequence {
         return true
     }
 
-    /// A document's root may be larger than other cells, and has no prefix.
+    /// Like `put(_:at:)`, for a document. Its root cell may be larger than other cells, and has no name prefix.
     @inline(never)
     private mutating func put(inDocument cell: PackedCell, at former: Spot) -> Bool {
         let prefix = cell.name.slice(0, NamePrefixes.length(in: cell.name))
@@ -231,7 +231,7 @@ struct CellSequence {
         return true
     }
 
-    /// There must be a cell.
+    /// The cursor of the first or last cell. The sequence must not be empty.
     @inline(__always)
     func cursor(at end: ListEnd) -> SequenceBlock.Cursor {
         end == .left ? blocks[blocks.low].first : blocks[blocks.high - 1].last
@@ -244,8 +244,8 @@ struct CellSequence {
         return cursor(at: .left).head.prefix == last.prefix ? last : nil
     }
 
-    /// Adds an element to a list that has one. Returns false, and changes nothing, unless its name is regular and sorts
-    /// beyond that end.
+    /// Adds an element at one end of a list, which must not be empty. Returns false, and changes nothing, unless the
+    /// element's name is regular and sorts beyond that end.
     @inline(__always)
     mutating func push(_ cell: PackedCell, _ end: ListEnd) -> Bool {
         let name = SequenceName(cell.name, isOfStream: false)
@@ -263,7 +263,8 @@ struct CellSequence {
     /// part of a block.
     @inline(__always) private var blockCellsMax: Int { packing.blockCellsMax &>> (isDocument ? 1 : 0) }
 
-    /// The lanes of a stream share no block, so that an entry is always added at the end of one.
+    /// Whether the block at `slot` can take a cell with this head. The lanes of a stream share no block, so that an
+    /// entry is always added at the end of a block.
     @inline(__always)
     private func hasRoom(_ slot: Int, _ head: CellHead) -> Bool {
         let block = blocks[slot]
@@ -272,7 +273,8 @@ struct CellSequence {
             && (!isStream || block.first.head.prefix == head.prefix)
     }
 
-    /// Returns false if it has split a full block instead, and the caller must search again.
+    /// Inserts a cell before `next`. Returns false if it has split a full block instead; the caller must then search
+    /// again.
     @inline(__always)
     private mutating func insert(_ head: CellHead, _ body: ByteView, _ slot: Int, before next: SequenceBlock.Cursor?)
         -> Bool
@@ -366,7 +368,7 @@ struct CellSequence {
         _ = former.free(blocksMax: .max)
     }
 
-    /// All cells must have the stamp zero.
+    /// Gives all cells this stamp. They must all have the stamp zero.
     func setStamps(to stamp: Stamp) {
         blocks.forgetMark()
         for slot in blocks.low..<blocks.high { blocks[slot].setStamps(to: stamp) }

@@ -26,12 +26,13 @@ struct ClosedCollection {
     @inline(__always) var type: ValueType { ValueType(rawValue: flags & 7) ?? .string }
     @inline(__always) var isHashInMemory: Bool { flags & (7 | Stub.flagCold) == ValueType.hash.rawValue }
 
-    /// Only a cold collection can be closed with counters that a frame in flight still needs.
+    /// Whether the collection is cold, and may have counters that a frame in flight still needs. Only a cold collection
+    /// can be closed with such counters.
     func hasColdHistories(after settleCut: Stamp) -> Bool {
         flags & Stub.flagCold != 0 && flags & Self.flagHistories != 0 && owner.stamp > settleCut
     }
 
-    /// For the entry of an open or a closed collection: the flags that do not describe its cells or a queue.
+    /// The flags of an open or a closed collection's entry, without `flagMarks` and `flagAwaitsSharing`.
     static func flagsWithoutCells(of owner: Entry) -> UInt8 {
         let flags = owner.isClosed ? ClosedCollection(owner: owner).flags : flags(of: owner.collection)
         return flags & ~(flagMarks | flagAwaitsSharing)
@@ -74,7 +75,8 @@ struct ClosedCollection {
         _ = cells.free()
     }
 
-    /// The caller arranges for the collection to be closed or freed.
+    /// Opens the collection, reading it from the tier if it is cold. The caller must arrange for it to be closed or
+    /// freed.
     @inline(__always)
     func open(database: Int, _ partition: inout Partition) -> UnsafeMutablePointer<Collection> {
         flags & Stub.flagCold == 0
@@ -105,7 +107,8 @@ struct ClosedCollection {
         return collection
     }
 
-    /// `keyEntry` is this collection's own entry, or the key's stub if this collection is an image read from the tier.
+    /// Opens the collection and points `keyEntry` at it. `keyEntry` is this collection's own entry, or the key's stub
+    /// if this collection is an image read from the tier.
     @inline(never)
     func open(under keyEntry: Entry, database: Int, _ partition: inout Partition) -> UnsafeMutablePointer<Collection> {
         let type = type
@@ -197,7 +200,8 @@ struct ClosedCollection {
 }
 
 extension Entry {
-    /// For the entry of a collection. It always has room for the pointer to the open one.
+    /// The allocated size of a collection's entry. Its value always has room for the 8-byte pointer to the open
+    /// collection.
     var ownerBytes: Int { allocatedBytes + max(8 - storedValueLength, 0) }
 
     /// Whether an entry with a value of this length would take the same memory.
@@ -227,7 +231,8 @@ extension Entry {
         partition.arena.blocks.free(address, ownerBytes)
     }
 
-    /// For the entry of a collection. A closed one stays open until the partition's next `settleTouched`.
+    /// Returns the collection that this entry owns, after opening it if it is closed. It then stays open until the
+    /// partition's next `settleTouched`.
     @inline(__always)
     func openCollection(database: Int, _ partition: inout Partition) -> UnsafeMutablePointer<Collection> {
         guard isClosed else { return collection }
@@ -288,7 +293,8 @@ extension UnsafeMutablePointer<Collection> {
         return true
     }
 
-    /// Returns the key's entry, whose value the caller writes.
+    /// Resizes the key's entry for a value of this length, and returns it; it may be a new entry. The caller writes the
+    /// value.
     private func resizeOwner(valueLength: Int, _ partition: inout Partition) -> Entry {
         let old = pointee.owner
         if old.ownerSuits(valueLength: valueLength) {

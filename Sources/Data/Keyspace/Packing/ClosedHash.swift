@@ -25,7 +25,7 @@ public struct ClosedHash {
         cells = NamedBytes(closed: closed.parts.cells, entryStamp: owner.stamp, hasValues: true)
     }
 
-    /// The same hash after a write.
+    /// Reloads the view of `former`'s hash after a write, which may have moved its entry.
     @inline(always)
     private init(after former: ClosedHash) {
         key = former.key
@@ -34,7 +34,8 @@ public struct ClosedHash {
             closed: ClosedCollection(owner: slot.entry).parts.cells, entryStamp: slot.entry.stamp, hasValues: true)
     }
 
-    /// Counts a hit and an access. For nil it counts nothing, and the caller uses `KeyHandle.readCollection`.
+    /// The key's closed hash for a read, counted as a hit and an access. If the result is nil, nothing is counted, and
+    /// the caller must use `KeyHandle.readCollection`.
     public init?(reading key: KeyHandle) {
         self.init(key)
         key.context.pointee.keyspaceHits &+= 1
@@ -58,9 +59,10 @@ public struct ClosedHash {
 
     // MARK: Writing
 
-    /// The search for a repeated name is quadratic.
+    /// The most fields that one HSET may set on this path. The limit is low because the search for a repeated name is
+    /// quadratic.
     private static var fieldsPerCommandMax: Int { 8 }
-    /// The most that a cell takes beside its name and its value.
+    /// The most bytes that a cell takes besides its name and its value.
     private static var cellOverheadBytes: Int { 12 }
 
     /// HSET as the command's only write. Returns the number of new fields; nil, with nothing changed, if the caller must
@@ -140,7 +142,8 @@ public struct ClosedHash {
             && name.count &+ text.count <= key.partition.pointee.collections.packing.cellBytesMax
     }
 
-    /// Whether the hash stays closed, even if all these cells are new.
+    /// Whether the hash can stay closed after `added` new cells whose names and values total `bytes`. It assumes the
+    /// worst encoding.
     @inline(always)
     private func hasRoom(cells added: Int, bytes: Int) -> Bool {
         let packing = key.partition.pointee.collections.packing
@@ -187,8 +190,9 @@ public struct ClosedHash {
         }
     }
 
-    /// With peers, a write records the deadline that it sets or has seen. Returns false, and changes nothing, if it
-    /// cannot.
+    /// Applies the lifetime change of a local write, which with peers must record the deadline that it sets or has
+    /// seen. `applied` receives the record, if one is needed. Returns false, and changes nothing, if the hash must be
+    /// opened.
     @inline(never)
     private func writeMarks(setting deadline: Int64?, at stamp: Stamp, _ applied: inout PlainRecord?) -> Bool {
         var record = PlainRecord(CellPlace(database: key.database, key: key.name, type: .hash, part: .deadline))
@@ -201,7 +205,8 @@ public struct ClosedHash {
         return mark(record, stamp: stamp, cut: key.partition.pointee.announcedCut, isOwn: true)
     }
 
-    /// Applies a record of the marks. Returns false, and changes nothing, unless it leaves a deadline in the future.
+    /// Applies a record to the hash's lifetime marks. Returns false, and changes nothing, if the hash must be opened,
+    /// as when the record leaves no deadline in the future.
     private func mark(_ record: PlainRecord, stamp: Stamp, cut: Stamp, isOwn: Bool) -> Bool {
         let partition = key.partition
         let closed = ClosedCollection(owner: slot.entry)

@@ -7,10 +7,12 @@ import A2CRDT
 public struct ElementPrefetcher {
     private let collection: UnsafeMutablePointer<Collection>
 
-    /// A smaller collection that a pipeline keeps using stays in the cache.
+    /// The fewest elements for which prefetching pays. A smaller collection that a pipeline keeps using stays in the
+    /// cache.
     static var elementsMin: Int { 4096 }
 
-    /// Nil unless a key with this hash may be such a collection.
+    /// Nil unless a key that may have this hash holds an open hash, set or sorted set of at least `elementsMin` cells.
+    /// The key's name is not compared.
     public init?(_ partition: UnsafeMutablePointer<Partition>, database: Int, keyHash: UInt64) {
         guard !partition.pointee.collections.isEmpty,
             let owner = partition.pointee.tables[database].find(keyHash, where: { $0.kind == .collection })?.entry,
@@ -20,12 +22,13 @@ public struct ElementPrefetcher {
         self.collection = collection
     }
 
-    /// The argument that most commands of the type name an element with: the one after the key, or the last.
+    /// The index of the argument that names an element in most commands of this type: the last one for a sorted set,
+    /// otherwise the one after the key.
     public func elementPosition(argumentCount: Int) -> Int {
         collection.pointee.type == .sortedSet ? argumentCount - 1 : 2
     }
 
-    /// The first step. Returns the hash for the second.
+    /// Prefetches the element's bucket. Returns the hash to pass to `prefetchCell`, the second step.
     public func prefetchBucket(of name: ByteView) -> UInt64 {
         let hash = collection.pointee.storage.hash(of: name)
         collection.pointee.storage.prefetchBucket(hash)

@@ -11,7 +11,7 @@ struct ElementRanks {
     let looseCount: Int
     let packedCount: Int
 
-    /// Valid until the next write.
+    /// Brings the collection's order up to date. The ranks are valid until the next write.
     @inline(__always)
     init(_ collection: UnsafeMutablePointer<Collection>, _ ownedBytes: inout Int) {
         if collection.pointee.order != nil { collection.updateOrder(&ownedBytes) }

@@ -57,7 +57,7 @@ struct FieldTemplates {
         return ByteView(start: scratch, count: bodyBytes)
     }
 
-    /// Adds the template if it is new and there is room.
+    /// The number of the template, from 1. A new template is added if there is room; otherwise the result is nil.
     private mutating func number(of template: ByteView) -> UInt32? {
         var offset = 0
         var number: UInt32 = 1

@@ -21,7 +21,7 @@ struct NamePrefixes {
         /// Nil in a slot that is free.
         var bytes: UnsafeMutablePointer<UInt8>?
         var count: UInt32
-        /// The cells that have it; in a free slot, the number of the next free one.
+        /// The number of cells that use this prefix; in a free slot, the number of the next free slot.
         var uses: UInt32
     }
 
@@ -54,7 +54,7 @@ struct NamePrefixes {
             &+ table.pointee.prefixBytes
     }
 
-    /// Empty for the number zero.
+    /// The prefix with this number; empty for the number zero.
     subscript(number: UInt64) -> ByteView {
         guard number > 0, let prefix = table?.pointee.slots[Int(number) - 1], let bytes = prefix.bytes else {
             return .empty

@@ -13,12 +13,13 @@ struct NamedBlock {
     static var nameBytesMax: Int { 255 }
     static var stampsMax: Int { 4 }
     private static var headerBytes: Int { 8 }
-    /// A block that moves costs more than the rest of a write, most of it in cache misses inside the allocator. So it grows by
-    /// two cells at a time, and does not shrink at once.
+    /// The most unused bytes that a block keeps before it shrinks. Moving a block costs more than the rest of a write,
+    /// mostly in cache misses inside the allocator. So a block grows by two cells at a time, and does not shrink at
+    /// once.
     private static var spareBytesMax: Int { 112 }
     private static var growthBytesMax: Int { 64 }
 
-    /// The caller writes `length` bytes of stamps and cells.
+    /// Allocates a block with uninitialized contents. The caller must write `length` bytes of stamps and cells.
     init(length: Int, count: Int, stampCount: Int, hasValues: Bool, in memory: BlockMemory) {
         address = memory.allocate(Self.headerBytes + length)
         self.length = length
@@ -49,7 +50,7 @@ struct NamedBlock {
         nonmutating set { address.storeBytes(of: newValue, toByteOffset: 4, as: UInt32.self) }
     }
 
-    /// Including placeholders.
+    /// The number of cells, including placeholders.
     @inline(__always)
     private(set) var count: Int {
         get { Int(shape >> 8) }
@@ -86,7 +87,7 @@ struct NamedBlock {
         for line in 0..<5 { a2_prefetch_read(address + line &* 64) }
     }
 
-    /// Valid until the next change.
+    /// A view of the block's cells, valid until the block next changes.
     @inline(always)
     var cells: NamedBytes {
         NamedBytes(
@@ -94,7 +95,8 @@ struct NamedBlock {
             firstStamp: self[stamp: 0])
     }
 
-    /// Replaces the bytes from `offset` to `end`, which hold `cellsAdded` fewer cells than the new ones. May move the block.
+    /// Replaces the bytes from `offset` to `end` with `new`, and changes the cell count by `cellsAdded`, which may be
+    /// negative. May move the block.
     mutating func replace(_ offset: Int, _ end: Int, with new: ByteView, cellsAdded: Int, in memory: BlockMemory) {
         let former = self
         let rest = length &- end

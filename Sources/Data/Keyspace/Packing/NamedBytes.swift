@@ -11,10 +11,11 @@ import A2CIntrinsics
 import A2CRDT
 
 struct NamedBytes {
-    /// Offsets count from the place of the first stamp. That stamp is never read there, because an entry may omit it.
+    /// The address of the first stamp, from which offsets count. That stamp is read from `firstStamp` instead, because
+    /// a closed collection's entry may omit it.
     let bytes: UnsafeMutablePointer<UInt8>
     let length: Int
-    /// Including placeholders.
+    /// The number of cells, including placeholders.
     let count: Int
     let stampCount: Int
     let hasValues: Bool
@@ -95,7 +96,7 @@ struct NamedBytes {
         return nil
     }
 
-    /// An integer is spelled in `scratch`.
+    /// The name of the cell at `offset`. A name that is stored as an integer is formatted in `scratch`.
     @inline(always)
     func name(at offset: Int, _ scratch: UnsafeMutablePointer<UInt8>) -> ByteView {
         let code = Int(bytes[offset] & 31)
@@ -169,7 +170,7 @@ struct NamedBytes {
         return start + name.count
     }
 
-    /// Returns the length.
+    /// Encodes the cell at `out`, and returns the number of bytes.
     func encode(_ cell: PackedCell, to out: UnsafeMutablePointer<UInt8>) -> Int {
         var end = encodePlaceholder(cell.name, to: out)
         let (selector, stored, width) = encoding(of: cell.stamp)

@@ -12,7 +12,7 @@ struct NamedCells {
     /// Empty while the collection is small. The first `bucketCount` are in use.
     private var buckets = UnsafeMutableBufferPointer<NamedBlock?>(start: nil, count: 0)
     private var bucketCount = 1
-    /// Without placeholders.
+    /// The number of cells, without placeholders.
     private(set) var count = 0
     private(set) var footprintBytes = 0
     private let hashSeed: UInt64
@@ -37,7 +37,8 @@ struct NamedCells {
         footprintBytes = block.footprintBytes
     }
 
-    /// Returns whether nothing is left. Nothing else may be called afterwards.
+    /// Frees up to `blocksMax` blocks, and returns true once everything is freed. No other method may be called
+    /// afterwards.
     mutating func free(blocksMax: Int) -> Bool {
         let memory = memory
         if isSmall {
@@ -82,7 +83,7 @@ struct NamedCells {
         fileprivate let bucket: Int
         /// The offset of the cell or its placeholder.
         fileprivate let offset: Int?
-        /// Nil if there is no such cell.
+        /// The stamp of the cell with the searched name; nil if there is no such cell, or only its placeholder.
         let stamp: Stamp?
 
         var isPlaceholder: Bool { offset != nil && stamp == nil }
@@ -101,7 +102,8 @@ struct NamedCells {
             stamp: block.cells.isPlaceholder(at: offset) ? nil : block.cells.stamp(at: offset))
     }
 
-    /// The first of two cache misses of a search in a large collection.
+    /// Prefetches the bucket's pointer to its block, the first of the two cache misses of a search in a large
+    /// collection.
     @inline(__always)
     func prefetchBucket(_ hash: UInt64) {
         if let first = buckets.baseAddress { a2_prefetch_read(first + Self.bucket(of: hash, among: bucketCount)) }
@@ -152,7 +154,8 @@ struct NamedCells {
         return true
     }
 
-    /// For a small hash: takes fields from a state while they are new and fit the scratch memory. The block grows once.
+    /// Appends fields from a state to a small hash that has exactly one cell, as long as they are new and fit the
+    /// scratch memory, so that the block grows only once. `note` is called for each field taken.
     @inline(__always)
     mutating func appendFields(from reader: inout ByteReader, _ note: (PackedCell) -> Void) {
         guard let cells = small?.cells, cells.count == 1 else { return }
@@ -200,7 +203,8 @@ struct NamedCells {
     /// Whether clients see the order of arrival, so that loose cells need placeholders.
     @inline(__always) var keepsPlaces: Bool { type == .hash && isSmall }
 
-    /// Leaves a placeholder in the place of the cell, or else at the end.
+    /// Replaces the cell with a placeholder, which keeps the field's position while it is loose. If there is no such
+    /// cell, the placeholder is added at the end.
     mutating func holdPlace(of name: ByteView, at spot: Spot) {
         if spot.isPlaceholder { remove(at: spot) }
         let memory = memory
@@ -328,7 +332,7 @@ struct NamedCells {
         }
     }
 
-    /// Until `body` returns false.
+    /// Visits the stamps of the cells until `body` returns false.
     func visitStamps(_ body: (Stamp) -> Bool) {
         var goesOn = true
         for bucket in 0..<bucketCount {
@@ -360,12 +364,12 @@ struct NamedCells {
         shrinkIfSparse()
     }
 
-    /// All cells must have the stamp zero.
+    /// Gives all cells this stamp. They must all have the stamp zero.
     func setStamps(to stamp: Stamp) {
         for bucket in 0..<bucketCount { self[bucket]?[stamp: 0] = stamp }
     }
 
-    /// There must be a cell.
+    /// A random cell. The collection must have at least one packed cell.
     func randomCell(_ random: inout SeededRandom, _ scratch: UnsafeMutablePointer<UInt8>) -> PackedCell {
         while true {
             guard let block = self[random.below(bucketCount)] else { continue }
@@ -411,7 +415,8 @@ struct NamedCells {
 // MARK: the order of a sorted set
 
 extension NamedBlock {
-    /// A sorted set has few enough members that their offsets fit the scratch memory.
+    /// Calls `body` with the offsets of the block's cells. A sorted set in one block has few enough members that these
+    /// fit the scratch memory.
     @inline(__always)
     private func withOffsets<Result>(_ body: (UnsafeMutablePointer<UInt32>) -> Result) -> Result {
         precondition(count < PackedCell.scratchBytes / 4, "a sorted set of \(count) members in one block")
@@ -472,7 +477,8 @@ extension NamedBlock {
 }
 
 extension PackedCell {
-    /// The order of a sorted set, as `OrderedItem` has it.
+    /// Whether this member sorts before the one with the given rank and name, in the order of `OrderedItem`: by score,
+    /// then by name.
     @inline(__always)
     func precedes(rank: UInt64, name other: ByteView) -> Bool {
         let own = score.orderedBits

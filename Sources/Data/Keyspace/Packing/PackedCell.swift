@@ -14,7 +14,8 @@ public enum Packing: UInt8, CaseIterable, Sendable {
     /// Every cell stays loose.
     case off
 
-    /// A small set or sorted set is one block, which is searched linearly. The counts are Redis' defaults.
+    /// The most cells of a small set or sorted set, which is one block that is searched linearly. The counts are Redis'
+    /// defaults.
     var smallCellsMax: Int { self == .tiny ? 2 : 128 }
     /// The most cells of a small hash. It also applies to a set that fits `closedBytesMax`, as a set of integers does.
     var smallFieldsMax: Int { self == .tiny ? 3 : 512 }
@@ -63,7 +64,7 @@ struct PackedCell {
     @inline(__always)
     var value: StringValue { kind == .text ? .bytes(text) : .integer(number) }
 
-    /// For a member of a sorted set.
+    /// The value as a number, which is the score of a member of a sorted set.
     var score: Double { kind == .text ? Double(text: text) ?? 0 : Double(number) }
 
     /// The length of the value in an entry.
@@ -129,7 +130,7 @@ extension PackedCell {
         }
     }
 
-    /// The same for a cell of a state.
+    /// The packed form of a cell from a state; nil if it has a deadline or the raw encoding, which a block would lose.
     init?(_ plain: PlainEntry) {
         guard plain.deadline == nil, !plain.isRaw else { return nil }
         self.init(name: plain.place.element, stamp: plain.stamp, text: plain.value)

@@ -16,7 +16,7 @@ struct PackedCells: ~Copyable {
     private let cellBytesMax: UInt16
     var named: NamedCells
     var sequence: CellSequence
-    /// The highest stamps in ascending order, once `latestStamp` was needed; otherwise empty.
+    /// A cache of the cells' highest stamps, in ascending order. It is empty until `latestStamp` is called.
     private var latest: [Stamp] = []
     private static var latestCount: Int { 4096 }
 
@@ -37,17 +37,19 @@ struct PackedCells: ~Copyable {
     /// Whether all cells are in one block that is searched by name.
     @inline(__always) var isSmall: Bool { layout == .named && named.isSmall }
 
-    /// Frees some blocks, and returns whether nothing is left. Nothing else may be called afterwards.
+    /// Frees up to `blocksMax` blocks, and returns true once everything is freed. No other method may be called
+    /// afterwards.
     mutating func free(blocksMax: Int = .max) -> Bool {
         layout == .sequence ? sequence.free(blocksMax: blocksMax) : named.free(blocksMax: blocksMax)
     }
 
-    /// Offers one block to the mover. Returns false if the index is past the last block.
+    /// Lets `mover` relocate the block with this index, if it has to move. Returns false if the index is past the last
+    /// block.
     mutating func moveBlock(at index: Int, _ mover: inout BlockRelocator) -> Bool {
         layout == .sequence ? sequence.moveBlock(at: index, &mover) : named.moveBlock(at: index, &mover)
     }
 
-    /// There must be no cells.
+    /// Keeps all future cells loose. There must be no packed cells.
     mutating func stopPacking() {
         precondition(count == 0, "cells left in blocks")
         layout = .none
@@ -60,7 +62,7 @@ struct PackedCells: ~Copyable {
         case named(NamedCells.Spot)
         case sequence(CellSequence.Spot)
 
-        /// Nil if there is no such cell.
+        /// The stamp of the cell with the searched name; nil if there is no such cell.
         @inline(__always)
         var stamp: Stamp? {
             switch self {
@@ -120,7 +122,8 @@ struct PackedCells: ~Copyable {
         sequence.pop(end)
     }
 
-    /// Makes way for a loose cell of that name.
+    /// Removes the packed cell, if any, so that a loose cell can take its name. A small hash keeps a placeholder, which
+    /// preserves the order of its fields.
     mutating func vacate(_ name: ByteView, at spot: Spot) {
         guard case .named(let place) = spot, named.keepsPlaces else { return remove(at: spot) }
         named.holdPlace(of: name, at: place)
@@ -129,7 +132,7 @@ struct PackedCells: ~Copyable {
 
     // MARK: many cells
 
-    /// Until `body` returns false.
+    /// Visits the stamps of the cells until `body` returns false.
     func visitStamps(_ body: (Stamp) -> Bool) {
         if layout == .sequence { sequence.visitStamps(body) } else { named.visitStamps(body) }
     }
@@ -185,7 +188,7 @@ struct PackedCells: ~Copyable {
         }
     }
 
-    /// All cells must have the stamp zero.
+    /// Gives all cells this stamp. They must all have the stamp zero.
     mutating func setStamps(to stamp: Stamp) {
         latest = []
         if layout == .sequence { sequence.setStamps(to: stamp) } else { named.setStamps(to: stamp) }
@@ -254,7 +257,7 @@ struct PackedCells: ~Copyable {
         return block.content
     }
 
-    /// There must be no cells yet.
+    /// Loads the cells from the closed form that `encodeClosed` has written. There must be no cells yet.
     mutating func decodeClosed(_ bytes: ByteView, entryStamp: Stamp, hasValues: Bool) {
         guard layout == .sequence else {
             let cells = NamedBytes(closed: bytes, entryStamp: entryStamp, hasValues: hasValues)

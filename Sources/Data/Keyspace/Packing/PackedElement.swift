@@ -12,7 +12,8 @@ struct PackedElement {
     private let name: ByteView
     private let spot: PackedCells.Spot
 
-    /// Nil if the cell is loose, or must be. The collection must have been touched. Valid for one write.
+    /// Looks up the element for one write, after which this value is invalid. Nil if the cell is loose, or must be. The
+    /// collection must have been marked as changed with `touch`.
     @inline(__always)
     init?(
         _ name: ByteView, in collection: UnsafeMutablePointer<Collection>, _ partition: UnsafeMutablePointer<Partition>
@@ -28,7 +29,7 @@ struct PackedElement {
         self.name = name
     }
 
-    /// Nil if there is no such cell.
+    /// The stamp that the cell had at the lookup; nil if there was no such cell.
     @inline(__always) var stamp: Stamp? { spot.stamp }
 
     /// Returns false, and changes nothing, if the cell must be loose.
@@ -146,7 +147,8 @@ extension CollectionHandle {
 }
 
 extension KeyHandle {
-    /// The element, if it is packed. Spelled parts are valid until the next such call.
+    /// The element if it is packed, otherwise nil. Parts that are decoded into scratch memory are valid until the next
+    /// such call.
     @inline(never)
     func packedCell() -> PackedCell? {
         guard let collection, collection.pointee.storage.packed.count > 0,

@@ -8,7 +8,8 @@ struct PackedEnds {
     private let partition: UnsafeMutablePointer<Partition>
     private let context: UnsafeMutablePointer<ExecutionContext>
 
-    /// The list must have been touched.
+    /// Nil unless the collection is a nonempty list whose elements are all packed, and plain records can be written
+    /// without a draft. The list must have been marked as changed with `touch`.
     @inline(__always)
     init?(_ list: CollectionHandle) {
         collection = list.collection

@@ -33,7 +33,7 @@ struct SequenceBlock {
             return ByteView(start: body + nameBytes, count: Int(head.bodyBytes) &- nameBytes)
         }
 
-        /// The neighbour must exist.
+        /// Moves to the next cell, or to the previous one if `backwards`. That cell must exist.
         @inline(always)
         mutating func move(backwards: Bool) {
             if !backwards { body = endOfBody }
@@ -83,7 +83,7 @@ struct SequenceBlock {
         Cursor(head: header.pointee.last, body: end - Int(header.pointee.last.bodyBytes), index: count &- 1)
     }
 
-    /// The walk begins at `known` if that is nearer than both ends.
+    /// The cursor of the cell at `index`. The walk begins at `known` if that is nearer than both ends.
     func cursor(at index: Int, from known: Cursor? = nil) -> Cursor {
         var cursor = index * 2 < count ? first : last
         if let known, abs(known.index &- index) < abs(cursor.index &- index) { cursor = known }
@@ -98,7 +98,7 @@ struct SequenceBlock {
         return cursor
     }
 
-    /// The first cell that does not sort before the name. The last cell must not.
+    /// The first cell that does not sort before the name. The block must have such a cell.
     func search(_ name: SequenceName) -> Cursor {
         let cursor = first
         if cursor.compare(to: name) >= 0 { return cursor }
@@ -113,7 +113,7 @@ struct SequenceBlock {
         return search(name, from: isNearEnd ? last : cursor)
     }
 
-    /// The same from a cell near the result. The first cell must sort before the name.
+    /// Like `search(_:)`, but walks from the nearby cell `known`. The block's first cell must sort before the name.
     func search(_ name: SequenceName, from known: Cursor) -> Cursor {
         var cursor = known
         while cursor.compare(to: name) > 0 { cursor.move(backwards: true) }
@@ -190,7 +190,7 @@ struct SequenceBlock {
         header.pointee.count += 1
     }
 
-    /// The block must have another cell.
+    /// Removes the cell, which must not be the block's only one.
     mutating func remove(_ cell: Cursor, in memory: BlockMemory) {
         var previous = cell
         var next = cell
@@ -217,7 +217,7 @@ struct SequenceBlock {
         header.pointee.count -= 1
     }
 
-    /// Gives up the free space.
+    /// Reallocates the block without its free space, unless that is less than 16 bytes.
     mutating func trim(in memory: BlockMemory) {
         guard capacity - content.count >= 16 else { return }
         let former = self
@@ -249,7 +249,7 @@ struct SequenceBlock {
         trim(in: memory)
     }
 
-    /// All cells must have the stamp zero. Their links then stay as they are.
+    /// Gives all cells this stamp. They must all have the stamp zero, so that the links between them stay valid.
     func setStamps(to stamp: Stamp) {
         header.pointee.first.setStamp(stamp)
         header.pointee.last.setStamp(stamp)

@@ -23,9 +23,11 @@ struct StampSharing {
 
     var isEmpty: Bool { head == line.count }
 
-    /// Call at the end of a frame that has touched a small set.
+    /// Queues the set if any of its members has a stamp of its own. Call at the end of a frame that has touched a small
+    /// set.
     mutating func note(_ set: UnsafeMutablePointer<Collection>, collectionCount: Int) {
-        // While the cut stalls, keys that are deleted and created again would fill the queue.
+        // The queue's length is limited: while the settle cut stalls, keys that are deleted and created again would
+        // fill it.
         guard !set.pointee.awaitsSharing, line.count - head < 2 * collectionCount,
             let block = set.pointee.storage.packed.named.small
         else { return }
@@ -68,7 +70,8 @@ struct StampSharing {
         }
     }
 
-    /// A stamp must not move across an expiry horizon, nor change which of two types wins.
+    /// Whether the set's members may share stamps. A stamp must not move across an expiry horizon, nor change which of
+    /// two types wins.
     private static func mayShare(_ set: UnsafeMutablePointer<Collection>, upTo cut: Stamp) -> Bool {
         if set.pointee.isContested { return false }
         guard let marks = set.marksCell?.entry else { return true }

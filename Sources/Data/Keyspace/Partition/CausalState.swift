@@ -16,7 +16,8 @@ public struct CausalState: ~Copyable {
     var draftStamp = Stamp.zero
     /// The stamp of this replica's latest frame here.
     var latestOwnStamp = Stamp.zero
-    /// Only `discardAll` lowers the cuts, to zero.
+    /// The stable cut: every member has applied all writes up to it. Only `discardAll` lowers this cut and the settle
+    /// cut, to zero.
     private(set) var cut = Stamp.zero {
         didSet { invariant(cut >= oldValue || cut.isZero, "a partition's stable cut falls") }
     }
@@ -34,11 +35,12 @@ public struct CausalState: ~Copyable {
     var receiver = MergeContext()
     /// For each replica, the stamp up to which all its writes have been applied, in any partition.
     private(set) var fences = VersionVector()
-    /// Passed down with the cuts.
+    /// The progress of each member, which replication passes down together with the cuts.
     public var members = MemberProgress()
     /// For each replica, the latest write that a cell may hold beyond the version vector.
     private var ahead = VersionVector() { didSet { holdsAhead = !ahead.stamps.isEmpty } }
-    /// The latest stamp of this replica in a joined state, and the dependency vector of that frame.
+    /// The stamp of this replica's latest frame according to a joined state. `joinedOwnDependencies` is the dependency
+    /// vector of that frame.
     private var joinedOwnStamp = Stamp.zero
     private var joinedOwnDependencies = VersionVector()
     /// The number of snapshots being written.
@@ -96,7 +98,7 @@ public struct CausalState: ~Copyable {
         stamp.replica == replica || stamp <= cut || fences.covers(stamp)
     }
 
-    /// The latest write of each replica, unless every member has it.
+    /// The stamp of each replica's latest write here, for those above the stable cut, which some member may still lack.
     public var unstableStamps: [Stamp] { isStandalone ? [] : versions.stamps.filter { $0 > cut } }
 
     /// The highest tick that this partition has issued or seen.
@@ -155,8 +157,8 @@ public struct CausalState: ~Copyable {
             foldedUpTo: foldedUpTo, dependencies: dependenciesBehind())
     }
 
-    /// Whether the current frame must carry dependencies. Only the first frame does, and those that follow a peer's
-    /// frame.
+    /// Whether the current frame must carry dependencies: it is the first after the chain was restarted, or it follows
+    /// a peer's frame.
     @inline(__always)
     public var hasDependenciesToTell: Bool { dependencyChain.hasNews }
 
@@ -193,8 +195,8 @@ public struct CausalState: ~Copyable {
         return faults.contains(.settlesAtOwnCut) ? cut : announcedByAll
     }
 
-    /// The stable cut if it covers all members. Zero on a standalone node, and while unsettled writes remain from
-    /// before two groups of nodes learned of each other.
+    /// The stable cut, if it accounts for all members. Zero on a standalone node, and while unsettled writes remain
+    /// from before two groups of nodes learned of each other.
     var cutAgreed: Stamp { isStandalone || announcedByAll < settlesAfter ? .zero : cut }
 
     mutating func startCounting() {
@@ -257,7 +259,7 @@ public struct CausalState: ~Copyable {
         walkers -= 1
     }
 
-    /// The highest stable cut and settle cut recovered.
+    /// The highest stable cut and settle cut that recovery has restored from the snapshot and the log.
     public var recoveredCuts: (cut: Stamp, settleCut: Stamp) { (cut, announcedByAll) }
 
     // MARK: Writes beyond the version vector
@@ -389,7 +391,8 @@ public struct CausalState: ~Copyable {
         recoveredOwnStamp = latestOwnStamp
     }
 
-    /// The node may have lost own writes and continues under another replica id, whose first frame has no predecessor.
+    /// Continues under another replica id, whose first frame has no predecessor. A node does so when it may have lost
+    /// its own writes.
     public mutating func switchReplica(as replica: Replica) {
         invariant(draftStamp.isZero, "another replica id in the middle of a frame")
         receiver.versions.advance(to: latestOwnStamp)
@@ -403,7 +406,7 @@ public struct CausalState: ~Copyable {
         dependencyChain.switchReplica(as: replica)
     }
 
-    /// Forgets the cluster. The clock does not go back.
+    /// Forgets the versions, fences, cuts and pending removes. The clock does not go back.
     mutating func discardAll() {
         receiver.versions = VersionVector()
         receiver.deferred = Deferred()

@@ -88,6 +88,6 @@ struct Dependencies {
         origins.map { ($0.replica, $0.versions) } + [(own, VersionVector(told.stamps.filter { $0.replica != own }))]
     }
 
-    /// The origin's next frame must then carry a full vector.
+    /// Forgets the origin's last dependency vector. Its next frame must then carry a full vector.
     mutating func forget(_ replica: Replica) { origins.removeAll { $0.replica == replica } }
 }

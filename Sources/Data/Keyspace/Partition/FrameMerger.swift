@@ -10,7 +10,8 @@ struct FrameMerger {
     let partition: UnsafeMutablePointer<Partition>
     let context: UnsafeMutablePointer<ExecutionContext>
 
-    /// The frame must be the next one of its origin, and all writes up to its cut must have been applied.
+    /// Merges the frame's records, and announces their conflicts. The frame must be the next one of its origin, and all
+    /// writes up to its cut must have been applied.
     @inline(__always)
     func merge(_ records: ByteView) -> MergeOutcome {
         precondition(partition.pointee.draftStamp.isZero, "a frame arrived while one is being drafted")
@@ -89,7 +90,8 @@ struct FrameMerger {
         }
     }
 
-    /// Returns false, and changes nothing, if the staged cells are of no use.
+    /// Applies a frame by swapping in its staged cells. Returns false, and changes nothing, if they cannot be used, as
+    /// when less than half of the frame is staged or a pending clear may affect the key.
     @inline(never)
     private func apply(_ records: ByteView, staged: StagedFrame) -> Bool {
         var elements = ByteReader(records)
@@ -139,8 +141,8 @@ struct FrameMerger {
         return true
     }
 
-    /// This record, or an earlier remove, has arrived before a third node's write. That is common when link latencies
-    /// differ, so it also avoids the general path.
+    /// Applies a plain record when it, or an earlier remove, has arrived before a third node's write. That is common
+    /// when link latencies differ, so it has a fast path too. Returns false if the general path is needed.
     @inline(never)
     private func takeOutOfOrder(_ record: PlainRecord) -> Bool {
         let key = DatabaseKey(record.place)
@@ -150,7 +152,8 @@ struct FrameMerger {
             guard record.clears, !record.increments, record.lifetime == nil, record.resetCount == 0 else {
                 return false
             }
-            // The value has been removed already. The record still removes what it replaced.
+            // A pending clear has already removed the value that this record sets. The record still removes the values
+            // that it replaced.
             record = PlainRecord(record.place)
             record.clears = true
         }
@@ -333,7 +336,7 @@ struct FrameMerger {
         guard let record = PlainRecord(&reader), reader.isAtEnd,
             record.place.database < partition.pointee.databaseCount, rewrite(record)
         else { return replayInGeneralForm(records) }
-        // The follower of a strong keyspace has no listeners, but keeps its search indexes.
+        // The follower of a strong keyspace has no listeners, but must keep its search indexes up to date.
         if !partition.pointee.indexes.isEmpty {
             partition.pointee.indexes.noteWrite(record.place.database, record.place.key)
         }
@@ -359,11 +362,13 @@ struct FrameMerger {
         return .applied
     }
 
-    /// Whether the snapshot took the cell after this frame was written, so that its settled value includes the frame.
+    /// Whether a cell with the stamp `written` already includes this frame, because the snapshot copied it after the
+    /// frame was applied. False for nil, a missing cell.
     @inline(__always)
     private func isInSnapshot(_ written: Stamp?) -> Bool { (written ?? .zero) >= frame.stamp }
 
-    /// Returns false, with nothing changed, if the record needs the general rules.
+    /// Replays a plain record of a standalone node. Returns false, with nothing changed, if the record needs the
+    /// general rules.
     @inline(__always)
     private func rewrite(_ record: PlainRecord) -> Bool {
         if record.place.part == .whole { return false }

@@ -14,11 +14,12 @@ public struct Partition: ~Copyable {
     /// One per logical database.
     let tables: UnsafeMutablePointer<Table>
     public let databaseCount: Int
-    /// Whether clients are blocked on, or tracking, keys of this partition. The executor maintains both.
+    /// Whether clients are blocked on keys of this partition. `hasTrackers` says whether clients track its keys for
+    /// caching. The executor maintains both.
     public var hasWaiters = false
     public var hasTrackers = false
     public var phase = HoldingPhase.confirmed
-    /// Set while anti-entropy compares the partition.
+    /// The keys written during an anti-entropy comparison of the partition; nil while none runs.
     var writtenKeys: WrittenKeys?
     /// Set if the node skips a write or drops a key of this partition.
     var quarantine: Quarantine?
@@ -103,8 +104,8 @@ public struct Partition: ~Copyable {
         tables.deallocate()
     }
 
-    /// Exchanges the cells and all that describes them. The causal state and the clients' registrations stay, and so
-    /// does the address of the tables, from which loops prefetch without the lock.
+    /// Exchanges the cells and their bookkeeping with another partition of the same node. The causal state and the
+    /// clients' registrations stay, and so does the address of the tables, from which loops prefetch without the lock.
     mutating func exchangeCells(with other: inout Partition) {
         precondition(hashSeed == other.hashSeed && databaseCount == other.databaseCount, "partitions of two nodes")
         for database in 0..<databaseCount {
@@ -144,7 +145,7 @@ public struct Partition: ~Copyable {
     @inline(__always)
     public func hash(of key: ByteView) -> UInt64 { keyHash(key, seed: hashSeed) }
 
-    /// Entries of all databases, visible or not.
+    /// The number of entries in all databases, visible or not.
     public var keyCount: Int {
         var sum = 0
         for database in 0..<databaseCount { sum += tables[database].count }
@@ -197,7 +198,7 @@ public struct Partition: ~Copyable {
         /// Disables rules, so that tests can show that each is needed.
         public mutating func leaveOut(_ faults: Faults) { causal.receiver.faults = faults }
 
-        /// Call while the partition is empty.
+        /// Sets the size limits of packed blocks. Call only while the partition is empty.
         public mutating func setPacking(_ packing: Packing) { collections.packing = packing }
     #endif
 
@@ -216,7 +217,8 @@ public struct Partition: ~Copyable {
         claims.trim(upTo: cut)
     }
 
-    /// For a partition that never has peers: its next export keeps the stamp of every key; see `ResurrectedKeys`.
+    /// Makes the next export keep the stamp of every key; see `ResurrectedKeys`. Only for a partition that never has
+    /// peers.
     public mutating func exportOwnStamps() { resurrectedKeys = ResurrectedKeys() }
 
     // MARK: Drafting a frame
@@ -358,7 +360,8 @@ public struct PartitionArray: @unchecked Sendable {
 
 /// Prefetch hints, also usable without the lock. They take pointers because a borrowing call copies the partition.
 extension UnsafeMutablePointer<Partition> {
-    /// The lock and the fields that every write uses. The partitions together exceed a core's fastest caches.
+    /// Prefetches the lock and the fields that every write uses, because the partitions together exceed a core's
+    /// fastest caches.
     @inline(__always)
     public func prefetchState() {
         a2_prefetch_write(self)

@@ -10,9 +10,10 @@ public enum MergeOutcome: Equatable, Sendable {
     case applied
     /// Seen before.
     case duplicate
-    /// An earlier frame of its origin is missing; this is the last one here.
+    /// An earlier frame of the same origin is missing. `after` is the latest frame of that origin applied here, or the
+    /// frame's predecessor if only its dependency vector is unknown.
     case gap(after: Stamp)
-    /// The frame's cut is ahead of what this node has applied. Hold it until the node has caught up.
+    /// This node has not applied all writes up to the frame's stable cut. The frame must be held until it has.
     case waitsForCut
     /// The frame overlaps the applied frames without continuing them: two nodes share a replica id, or history was
     /// lost.
@@ -57,7 +58,8 @@ extension Partition {
         return outcome
     }
 
-    /// Every frame passes through here. `body` gets the records that the quarantine leaves.
+    /// Calls `body` with a `FrameMerger` for the frame, and with those of its records that the quarantine does not
+    /// filter out.
     @inline(__always)
     mutating func withMerger(
         of frame: FrameContext, _ records: ByteView, _ context: inout ExecutionContext,

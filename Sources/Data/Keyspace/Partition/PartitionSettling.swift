@@ -17,8 +17,8 @@ extension Partition {
         if !waitingCounters.isEmpty || !unsettled.isEmpty { pruneQueues() }
     }
 
-    /// Not inlined, because it copies the partition. A queue reads the partition while it is pruned, so it is moved out
-    /// for that time.
+    /// Removes the stale items from the queues of unsettled cells. Each queue is moved out while it is pruned, because
+    /// pruning reads the partition. Not inlined, because it copies the partition.
     @inline(never)
     private mutating func pruneQueues() {
         var counters = exchange(&waitingCounters, with: .init())
@@ -45,7 +45,7 @@ extension Partition {
         }
     }
 
-    /// Processes one slice.
+    /// Settles one slice of the queued counters.
     private mutating func settleCounters(_ context: inout ExecutionContext) {
         if waitingCounters.isEmpty { return }
         let cut = isStandalone ? Stamp.distantFuture : settleCut
@@ -59,7 +59,7 @@ extension Partition {
         }
     }
 
-    /// Processes one slice. Returns whether more may be ready.
+    /// Drops one slice of the counter resets that are no longer needed. Returns whether more may be ready.
     ///
     /// `hasAllOwnWrites`: every frame that this replica ever wrote is here. Otherwise a peer may still return one that
     /// continues a run.

@@ -15,7 +15,8 @@ struct PackingProgress {
     fileprivate var keptBytes = 0
     /// The size of the patches added since.
     fileprivate var addedBytes = 0
-    /// The key waits until the connected members have this patch; zero while it is not due.
+    /// Packing of the key waits until the connected members have the patch with this stamp; zero while the key is not
+    /// due.
     fileprivate var dueStamp = Stamp.zero
 }
 
@@ -60,7 +61,8 @@ public struct PatchPacker {
         return max(announced, Stamp(tick: min(tick, Stamp.tickMax), replica: partition.pointee.replica).asCut)
     }
 
-    /// The keys for `pack`. Up to `shared`, this node and each connected member have all of each other's writes.
+    /// Removes and returns the keys that are due for `pack`. `shared` is the stamp up to which this node and each
+    /// connected member have all of each other's writes.
     public static func takeDueKeys(in partition: UnsafeMutablePointer<Partition>, shared: Stamp) -> [DatabaseKey] {
         guard !partition.pointee.packer.due.isEmpty, shared > partition.pointee.packer.due.cut else { return [] }
         return partition.pointee.packer.due.take(at: shared)

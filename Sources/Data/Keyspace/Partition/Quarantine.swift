@@ -61,7 +61,7 @@ public final class Quarantine: Sendable {
     // MARK: The choices
 
     /// Adds a write to skip or a key to drop, and returns whether that changed anything. `isAgain` means that the
-    /// culprit has crashed the previous process, although it may have been left out.
+    /// culprit crashed the previous process, which may already have been skipping it.
     @discardableResult
     public func add(_ culprit: Culprit, isAgain: Bool = false) -> Bool {
         change { choices in
@@ -133,8 +133,8 @@ public final class Quarantine: Sendable {
         choices.withLock { $0.contains { $0.partition == partition && $0.mayHaveSpent && $0.progress.targets != nil } }
     }
 
-    /// Attaches the quarantine to the partition if it concerns it. Call for each partition before anything is loaded
-    /// into it.
+    /// Attaches the quarantine to the partition if a skipped write or dropped key belongs there. Call for each
+    /// partition before anything is loaded into it.
     public func watch(_ partition: UnsafeMutablePointer<Partition>) {
         let index = partition.pointee.index
         if choices.withLock({ $0.contains { $0.partition == index } }) { partition.pointee.quarantine = self }
@@ -211,7 +211,8 @@ public final class Quarantine: Sendable {
         return false
     }
 
-    /// Also for the saved records of a frame that an earlier process has skipped.
+    /// Notes the keys of a skipped frame as the targets of its repair. Also used for the saved records of a frame that
+    /// an earlier process has skipped.
     public func noteSkipped(_ culprit: Culprit, records: ByteView) {
         guard let choice = choices.withLock({ $0.first { $0.culprit == culprit } }), choice.progress == .waiting
         else { return }
@@ -253,7 +254,7 @@ public final class Quarantine: Sendable {
 
     // MARK: The files
 
-    /// The skipped frames, for a bug report.
+    /// Removes and returns the records of the skipped frames that have not been saved yet, for a bug report.
     public func takeUnsavedRecords() -> [(culprit: Culprit, records: [UInt8])] {
         change { choices in
             choices.indices.compactMap { index in
@@ -295,8 +296,8 @@ public final class Quarantine: Sendable {
         }
     }
 
-    /// For a key, `stamp` is that of its deletion. For a write, it is the partition's latest after the repair. `position` is
-    /// after all frames of the repair in the backlog.
+    /// Notes that the repair is written. For a dropped key, `stamp` is that of its deletion; for a skipped write, it is
+    /// the partition's latest after the repair. `position` is the backlog position after all frames of the repair.
     public func finishRepair(of culprit: Culprit, stamp: Stamp, position: UInt64) {
         update(culprit) { choice in
             choice.progress = .repaired(stamp, position: position)
@@ -331,7 +332,8 @@ public final class Quarantine: Sendable {
         }
     }
 
-    /// Whether the partition may settle up to the cut. A repair needs the history that settling would fold.
+    /// Whether the partition may settle up to `settleCut`. False while the repair of a skipped write is unfinished,
+    /// because it needs the history that settling would fold.
     func admits(settleCut: Stamp, in partition: Int) -> Bool {
         choices.withLock { choices in
             let own = choices.indices.filter { choices[$0].partition == partition && choices[$0].culprit.isWrite }
@@ -432,7 +434,8 @@ extension Quarantine.Choice {
         return true
     }
 
-    /// A frame that has observed the skipped write and replaces a key makes its copies equal, so the key needs no repair.
+    /// Whether `frame` was written after its author had seen the skipped write, and the repair is still pending. A key
+    /// that such a frame overwrites or deletes is then the same on all nodes, so the caller need not repair it.
     fileprivate func isCuredByClears(of frame: FrameContext) -> Bool {
         guard case .write(_, let stamp) = culprit, progress.targets != nil else { return false }
         return frame.clears(stamp)

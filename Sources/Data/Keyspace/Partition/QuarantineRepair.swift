@@ -25,7 +25,8 @@ public struct OvertakenRemoval: Sendable {
     let stamps: [Stamp]
 }
 
-/// Valid while the partition is locked. `commit` ends the frame that has been drafted.
+/// Writes the repair frames of one partition. Valid while the partition is locked. The methods' `commit` closure must
+/// end the frame that has been drafted.
 public struct KeyRepair {
     private let partition: UnsafeMutablePointer<Partition>
     private let context: UnsafeMutablePointer<ExecutionContext>
@@ -105,7 +106,7 @@ public struct KeyRepair {
         }
     }
 
-    /// Nil if `change` makes no visible difference.
+    /// The cell's visible value after `change` is applied to its state; nil if `change` makes no visible difference.
     private func correction(of cell: DatabaseKey, _ change: (KeyState) -> KeyState) -> Correction? {
         let state = state(of: cell)
         let value = change(state).visible(at: context.pointee.nowMilliseconds)
@@ -140,8 +141,8 @@ public struct KeyRepair {
         }
     }
 
-    /// The author may continue the run of a skipped increment until it receives the repair. The reset subtracts all
-    /// of that run up to the skipped write.
+    /// Writes a reset that subtracts the run of a skipped increment up to the skipped write. It is needed because the
+    /// author may continue that run until it receives the repair.
     private func reset(_ record: SkippedRecord, at skipped: Stamp) {
         guard let increment = record.increment, !partition.pointee.isStandalone,
             !state(of: record.cell).hasReset(skipped)
@@ -156,7 +157,7 @@ public struct KeyRepair {
         }
     }
 
-    /// Drafts the removal again, for the values that the repair has written.
+    /// Drafts the peer's removal again, so that it also removes the values that the repair has written.
     public func draftWithdrawal(after removal: OvertakenRemoval) {
         withHandle(of: removal.cell) { handle in
             guard handle.type == removal.cell.type else { return }
@@ -234,7 +235,7 @@ extension KeyHandle {
         }
     }
 
-    /// Whether the stamp of any write in the key's value matches.
+    /// Whether `matches` is true for the stamp of any write in the key's value.
     fileprivate func hasPart(_ matches: (Stamp) -> Bool) -> Bool {
         guard let collection = peekCollection()?.collection else { return state.hasPart(matches) }
         var isFound = false

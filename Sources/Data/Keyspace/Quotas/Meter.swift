@@ -76,7 +76,7 @@ struct Meter {
         }
     }
 
-    /// `time` is in the past for tokens spent before a restart.
+    /// Records that `tokens` were spent at `time`, which is in the past for tokens spent before a restart.
     @inline(__always)
     mutating func spend(_ tokens: Int64, _ rule: QuotaRule, _ time: QuotaTime) {
         guard tokens > 0 else { return }
@@ -110,7 +110,8 @@ struct Meter {
         }
     }
 
-    /// The time until at most `wanted` tokens are spent.
+    /// The milliseconds until enough tokens are replenished that at most `wanted` remain spent; 0 if that is already
+    /// so.
     mutating func milliseconds(untilSpent wanted: Int64, _ now: QuotaTime) -> Int64 {
         var left = spent(now)
         if left <= wanted { return 0 }

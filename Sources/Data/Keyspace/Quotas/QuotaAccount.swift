@@ -16,13 +16,14 @@ public final class QuotaAccount {
     /// The wall clock minus the monotonic clock, at the account's last access.
     var clockOffsetMilliseconds: Int64 = 0
     var nextUpkeepMilliseconds: Int64 = 0
-    /// When the upkeep found a budget's ledger without its key, on the partition's clock.
+    /// When the upkeep found a budget's ledger without its key, on the partition's clock; nil if it has not.
     var orphanedMilliseconds: Int64?
 
     /// The state that a draft's rollback restores.
     struct Spending {
         var meter = Meter()
-        /// Tokens booked but unspent, and until when: on the monotonic clock, or the partition's for a fixed window.
+        /// The tokens that are booked but not spent yet. They may be spent until `aheadUntilMilliseconds`, on the
+        /// monotonic clock, or on the partition's clock for a fixed window.
         var ahead: Int64 = 0
         var aheadUntilMilliseconds: Int64 = 0
         var disk = Disk.hasBooking
@@ -46,7 +47,7 @@ public final class QuotaAccount {
         var untilMilliseconds = Int64.min
         var hasRule = false
         var isAlone = true
-        /// A member without a link holds a part of this strict rate.
+        /// A member to which this node has no link holds a part of this strict rate.
         var hasAbsentHolder = false
         var hindrance: QuotaHindrance?
         var parts: Int64 = 0
@@ -88,7 +89,7 @@ public struct QuotaCounts: Sendable {
     public var waited = 0
     public var questions = 0
     public var transfers = 0
-    /// Lost budget tokens, as of the last scan of the ledgers.
+    /// The number of budget tokens that no node can spend any more, as of the last scan of the ledgers.
     public var writtenOff = 0
 
     public init() {}
@@ -107,12 +108,14 @@ public struct QuotaCounts: Sendable {
 
 /// The accounts of a partition.
 public struct QuotaBook {
-    /// Looked up, never iterated.
+    /// The accounts by key hash; collisions are chained through `nextOfHash`. Never iterated, so its order does not
+    /// matter.
     private var byHash: [UInt64: QuotaAccount] = [:]
     public private(set) var accounts: [QuotaAccount] = []
     public var counts = QuotaCounts()
     private(set) var footprintBytes = 0
-    /// The upkeep's cursors in the accounts and the ledgers, and its running total.
+    /// The upkeep's cursor in `accounts`. `ledgerPosition` is its cursor in the ledgers, and `writtenOffSoFar` sums the
+    /// lost tokens that the current scan has found.
     var upkeepPlace = 0
     var ledgerPosition: UInt64 = 0
     var writtenOffSoFar = 0
@@ -133,7 +136,7 @@ public struct QuotaBook {
         footprintBytes += account.footprintBytes
     }
 
-    /// Moves the last account into the gap.
+    /// Removes the account at this index of `accounts`, and moves the last account into the gap.
     mutating func remove(at place: Int) {
         accounts.swapAt(place, accounts.count - 1)
         let gone = accounts.removeLast()
@@ -146,7 +149,8 @@ public struct QuotaBook {
         }
     }
 
-    /// A frame or a state has changed a rule or a ledger of this name.
+    /// Invalidates the cached shares of the accounts with this key hash. Call when a frame or a state has changed the
+    /// key's rule or ledger.
     func noteChange(hash: UInt64) { forEach(hash: hash) { $0.forgetShare() } }
 
     private func forEach(hash: UInt64, _ body: (QuotaAccount) -> Void) {
@@ -169,7 +173,8 @@ public struct QuotaContext {
 
     public var attempt = Attempt.only
     public var isRepeated: Bool { attempt == .again || attempt == .last }
-    /// Replies since this was last cleared must wait until the log is durable, under every fsync policy.
+    /// Set when the replies produced since this flag was last cleared must wait until the log is durable, under every
+    /// fsync policy.
     public var needsDisk = false
     var drafted: [(account: QuotaAccount, before: QuotaAccount.Spending)] = []
 

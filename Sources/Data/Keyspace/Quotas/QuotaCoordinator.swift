@@ -7,7 +7,7 @@ import Synchronization
 public struct QuotaRest: Equatable, Sendable {
     public let unixMilliseconds: Int64
     let steadyMilliseconds: Int64
-    /// How far the spender's clock may have been ahead of that time, possibly in a later fixed window.
+    /// How far the spender's clock may have been ahead of `unixMilliseconds`, possibly in a later fixed window.
     public var leadMilliseconds = QuotaTime.wallErrorMillisecondsMax
 
     /// For spending at a past time. Only the part of its age that exceeds the maximum clock error counts as elapsed.
@@ -16,12 +16,13 @@ public struct QuotaRest: Equatable, Sendable {
         steadyMilliseconds = steady - max(wall - unixMilliseconds - QuotaTime.wallErrorMillisecondsMax, 0)
     }
 
-    /// Whether those tokens are replenished under every rule whose uses are not booked.
+    /// Whether enough time has passed that the unrecorded tokens are replenished under every rule whose uses are not
+    /// booked.
     public func outlastsUnbooked(steady: Int64) -> Bool {
         steady - steadyMilliseconds > QuotaRule.unbookedMillisecondsMax + 100
     }
 
-    /// The time until those tokens are replenished, or 0.
+    /// The time until the unrecorded tokens are replenished under `rule`; 0 if they already are.
     func millisecondsLeft(_ rule: QuotaRule, _ now: QuotaTime) -> Int64 {
         if rule.kind == .fixed { return max(rule.windowEnd(at: unixMilliseconds + leadMilliseconds) - now.stamp, 0) }
         return max(steadyMilliseconds + Int64(rule.periodMilliseconds * QuotaRule.driftFactor) + 2 - now.steady, 0)
@@ -49,7 +50,8 @@ public struct QuotaRoster: Equatable, Sendable {
     public struct Member: Equatable, Sendable {
         public let owner: QuotaOwner
         public var isReachable = false
-        /// Set if the node has left permanently. The others take over its share one period later.
+        /// Set if the node has left permanently: the last time at which it may have spent tokens. The others take over
+        /// its share one period later.
         public var retirement: QuotaRest?
         /// The node has left in an orderly way: the members have all its bookings, so a key without a booking need not
         /// wait.
@@ -64,8 +66,8 @@ public struct QuotaRoster: Equatable, Sendable {
     public var own: QuotaOwner
     /// In ascending order, including this node.
     public var members: [Member]
-    /// Every other node has reduced its share to make room for this node. Until then this node neither spends nor
-    /// transfers.
+    /// Whether every other node has reduced its share to make room for this node. Until then this node neither spends
+    /// nor transfers.
     public var isAdmitted: Bool
     /// Until this time, another node held this node's share, or this node's spending was lost.
     public var shareRest: QuotaRest?
@@ -73,7 +75,7 @@ public struct QuotaRoster: Equatable, Sendable {
     public var unbookedRest: QuotaRest?
     /// When this process started, on the monotonic clock. No use in an earlier process' booking can be later than this.
     public var startMilliseconds = Int64.max
-    /// By partition, when this process had a new copy confirmed. Nil unless the data is spread.
+    /// By partition, the time at which this process's new copy of it was confirmed. Nil unless the data is spread.
     public var arrivals: [Int: QuotaRest]?
     /// The entry of `arrivals` for one partition. Before that time, the other holders may have spent this node's share
     /// of unbooked rates.
@@ -126,7 +128,8 @@ public struct QuotaRoster: Equatable, Sendable {
 public final class QuotaCoordinator: Sendable {
     private let current: Guarded<QuotaRoster>
     private let version = Atomic<UInt64>(1)
-    /// The lease on this node's share, granted by a majority. On both clocks: the monotonic one stops in a suspend.
+    /// When the lease on this node's share, which a majority grants, ends on the monotonic clock. `wallLease` has the
+    /// same on the wall clock, because the monotonic one stops while the machine is suspended.
     private let steadyLease = Atomic<Int64>(.min)
     private let wallLease = Atomic<Int64>(.min)
     /// See `ClockGuard.peerOffsetMilliseconds`.
@@ -139,7 +142,7 @@ public final class QuotaCoordinator: Sendable {
     public let isUsed = Atomic<Bool>(false)
     /// Incremented on any event that may unblock a waiting client.
     public let changeCount = Atomic<UInt64>(0)
-    /// `quota-wait`.
+    /// The setting `quota-wait`: how long a command may wait for a peer's tokens.
     public let waitMilliseconds = Atomic<Int64>(0)
 
     public init(node: UInt8) { current = Guarded(QuotaRoster(alone: node, isAdmitted: true)) }
@@ -193,7 +196,7 @@ public final class QuotaCoordinator: Sendable {
         lastUnbookedUse.load(ordering: .relaxed) > steady - QuotaRule.unbookedMillisecondsMax - 100
     }
 
-    /// A rate has denied a request while an absent member holds some of its tokens.
+    /// Records that a rate has denied a request while an absent member holds some of its tokens.
     func noteNeedlessDenial(steady: Int64) {
         if lastNeedlessDenial.load(ordering: .relaxed) < steady {
             lastNeedlessDenial.max(steady + 1000, ordering: .relaxed)
@@ -202,7 +205,7 @@ public final class QuotaCoordinator: Sendable {
 
     public func deniesNeedlessly(steady: Int64) -> Bool { lastNeedlessDenial.load(ordering: .relaxed) > steady - 5000 }
 
-    /// Asks the peer thread to handle a key. Called by a loop.
+    /// Queues the key for the peer thread, which sends its offers and transfer requests. Called on an event loop.
     func call(for key: DatabaseKey) {
         calls.withLock { $0.append(key) }
         isCalled.store(true, ordering: .sequentiallyConsistent)

@@ -13,7 +13,7 @@ public struct QuotaHandle {
     public unowned(unsafe) let account: QuotaAccount
     public private(set) var now: QuotaTime
 
-    /// Limited because offers and transfer requests carry the key.
+    /// The longest name of a quota. It is limited because offers and transfer requests carry the key.
     public static let nameBytesMax = 1024
 
     /// The statistics of the quota's partition.
@@ -38,7 +38,7 @@ public struct QuotaHandle {
         guard account.share.hasRule else { return nil }
     }
 
-    /// Also for a key whose quota has been deleted.
+    /// Creates a handle even if the key is not a quota, as when the quota has been deleted but its ledger remains.
     @inline(__always)
     public init(anyKey key: KeyHandle, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64) {
         let wall = key.context.pointee.nowMilliseconds
@@ -132,7 +132,8 @@ public struct QuotaHandle {
                 ?? true
         }
         let reserved = formerBookings(ledger, roster).reduce(Int64(0)) { sum, booking in
-            // A bucket refills by its node's share, so no part of it may pass on before it is full.
+            // A bucket refills in proportion to the node's share, so no part of a former holder's share may pass on
+            // before its bucket is full.
             let spent = booking.spent(at: slowestMilliseconds)
             return sum
                 + rule.parts(
@@ -141,7 +142,7 @@ public struct QuotaHandle {
         return ledger.holdings(among: counted.map(\.owner.node), reservedParts: reserved)
     }
 
-    /// The spending of nodes that have dropped the partition.
+    /// The bookings of nodes that have dropped the partition; empty for a budget, and unless the data is spread.
     private func formerBookings(_ ledger: QuotaLedger, _ roster: QuotaRoster) -> [QuotaBooking] {
         guard roster.arrivals != nil, rule.kind != .budget else { return [] }
         return ledger.bookings.filter { node, _ in
@@ -155,7 +156,7 @@ public struct QuotaHandle {
             ? now.stamp : now.wall - QuotaTime.wallErrorMillisecondsMax - Int64(rule.periodMilliseconds / 400)
     }
 
-    /// The member's identity in the ledger.
+    /// The member's identity in this quota's ledger: its node and life for a budget, and only its node for a rate.
     public func owner(_ member: QuotaOwner) -> QuotaOwner { rule.kind == .budget ? member : QuotaOwner(member.node) }
 
     /// Another node's spending, as last reported.
@@ -241,7 +242,8 @@ public struct QuotaHandle {
             ? Double(rule.size) * spent / (spent + Double(max(rule.size - share.left, 0))) : Double(share.tokens)
     }
 
-    /// Counts as spent all tokens that may have been spent without this meter recording it.
+    /// Counts as spent all tokens that may have been spent without this meter recording it. Returns the reason why the
+    /// node must not spend at all, or nil if it may.
     private func rest(_ share: QuotaAccount.Share, _ roster: QuotaRoster) -> QuotaHindrance? {
         guard roster.isAdmitted else { return .joining }
         if rule.kind == .budget {
@@ -252,7 +254,8 @@ public struct QuotaHandle {
         if let rest = rests.max(by: { $0.millisecondsLeft(rule, now) < $1.millisecondsLeft(rule, now) }),
             account.spending.rested != rest, rest.millisecondsLeft(rule, now) > 0
         {
-            // The wait may extend into the next fixed window.
+            // If the wait extends into the next fixed window, spend nothing, because the meter covers only the current
+            // window.
             if rule.kind == .fixed, rest.millisecondsLeft(rule, now) > rule.windowEnd(at: now.stamp) - now.stamp {
                 return .resting
             }

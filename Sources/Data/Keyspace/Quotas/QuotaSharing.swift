@@ -13,14 +13,14 @@ struct Demand {
     var lasting = 0.0
     var fadedMilliseconds = Demand.never
     var lastRequestMilliseconds = Demand.never
-    /// The last client request that found too few tokens.
+    /// The amount and time of the last client request that found too few tokens.
     var hunger = (amount: Int64(0), milliseconds: Demand.never)
     /// When this node last ran short, and when a peer last reported that it had.
     var shortMilliseconds = Demand.never
     var peerShortMilliseconds = Demand.never
     var offers: [(node: UInt8, offer: QuotaOffer, milliseconds: Int64)] = []
     var question = Question.none
-    /// Each node's share when it was last asked. An unchanged share means that it refused.
+    /// Each peer's share when this node last asked it for tokens. An unchanged share means that the peer refused.
     var asked: [(node: UInt8, held: Double, milliseconds: Int64)] = []
     /// Before this time no transfer is requested ahead of a shortage, unless a peer makes a new offer.
     var nextLookMilliseconds = Demand.never
@@ -28,7 +28,7 @@ struct Demand {
     var pledge: (node: UInt8, tokens: Int64)?
     var pledgedMilliseconds = Demand.never
     var nextOfferMilliseconds = Demand.never
-    /// The peer thread handles the key on every tick.
+    /// Whether the key is in the peer thread's list, and so is handled on every tick.
     var isListed = false
 
     enum Question {
@@ -54,7 +54,7 @@ extension QuotaHandle {
     /// How far ahead a node plans for its clients' demand.
     var horizonMilliseconds: Double { isLong ? Self.horizonMillisecondsMax : max(rule.periodMilliseconds, 1) }
 
-    /// Tokens spent now are not replenished within the horizon.
+    /// Whether tokens spent now are not replenished within `horizonMillisecondsMax`, as with a budget or a long period.
     private var isLong: Bool { rule.kind == .budget || rule.periodMilliseconds > Self.horizonMillisecondsMax }
     private var supply: Double { Double(isLong ? free : account.share.tokens) }
     private var recentMilliseconds: Double { max(horizonMilliseconds / 4, 500) }
@@ -147,7 +147,8 @@ extension QuotaHandle {
         coordinator.call(for: account.key)
     }
 
-    /// Picks one sufficient offer at random, weighted by size; for a blocked request, several that suffice together.
+    /// The nodes to ask for tokens: one with a sufficient offer, picked at random and weighted by size; failing that,
+    /// for a blocked request, several that suffice together. Empty if there is no need, or no such nodes.
     private func chooseGivers() -> [UInt8] {
         guard hindrance == nil, account.share.hasRule, isHungry || runsDry else { return [] }
         let ledger = key.quotaLedger
@@ -229,7 +230,9 @@ extension QuotaHandle {
         give(tokens: needed > 1 || isLong ? max(offered, min(needed, available)) : offered, to: asker)
     }
 
-    /// Starts a transfer request if one is due.
+    /// Starts a transfer request if one is due, and returns the nodes to ask, the tokens wanted, and how many of those
+    /// a blocked client needs; otherwise nil. No further request starts until the answers arrive or
+    /// `patienceMilliseconds` have passed.
     public func ask(patienceMilliseconds: Int64) -> (nodes: [UInt8], wanted: Int64, needed: Int64)? {
         if case .open(_, let until) = account.demand.question, now.steady < until { return nil }
         fade()
@@ -279,7 +282,8 @@ extension QuotaHandle {
         return (true, true)
     }
 
-    /// If all nodes are short, shares slowly follow demand: the node with most per demand pays the one with least.
+    /// Moves shares slowly towards demand when all nodes are short: the node with the most tokens per unit of demand
+    /// transfers some to the node with the fewest.
     private func evenOut() {
         let roster = coordinator.roster(of: key)
         if let (node, tokens) = account.demand.pledge {

@@ -50,7 +50,7 @@ extension QuotaHandle {
         rule.kind == .budget ? -1 : account.spending.meter.milliseconds(untilSpent: 0, now)
     }
 
-    /// The caller has checked that `amount` tokens are available.
+    /// Spends `amount` tokens. They must be `available`; this method does not check that.
     @inline(__always)
     public func spend(_ amount: Int64) {
         if amount == 0 { return }
@@ -62,7 +62,8 @@ extension QuotaHandle {
         if rule.kind == .fixed { holdClock() }
         if rule.isApproximate { return noteNews() }
         guard rule.isBooked else {
-            // A joining node with a slower clock enters this fixed window later.
+            // For a fixed window, date the use later by the maximum clock error, because a joining node with a slower
+            // clock enters this window later.
             return coordinator.noteUnbookedUse(
                 steady: now.steady + (rule.kind == .fixed ? QuotaTime.wallErrorMillisecondsMax : 0))
         }
@@ -131,7 +132,8 @@ extension QuotaHandle {
         if account.spending.hasNews, rule.isBooked || rule.isApproximate { book() }
     }
 
-    /// Writes the meter into the ledger.
+    /// Writes the meter into the ledger as this node's booking, including `ahead` further tokens that it may then spend
+    /// without another write. Does nothing for a budget.
     @inline(never)
     public func book(ahead: Int64 = 0) {
         if rule.kind == .budget { return }
@@ -151,7 +153,8 @@ extension QuotaHandle {
         }
     }
 
-    /// Whether the ledger can represent the result: a counter beyond its bound would be clamped.
+    /// Whether the ledger can represent the owner's counter after adding `parts`. A counter beyond its bound would be
+    /// clamped.
     public func fits(_ parts: Int64, _ owner: QuotaOwner) -> Bool {
         let sum = parts + (rule.kind == .budget ? key.quotaLedger.stock.first { $0.owner == owner }?.change ?? 0 : 0)
         return QuotaLedger.bounded(sum) == sum
@@ -161,7 +164,8 @@ extension QuotaHandle {
         key.change(rule.kind == .budget ? .stock(owner) : .parts(owner.node)) { _ = try? $0.increment(by: parts) }
     }
 
-    /// Parts that back no spent token. With `paysDebt` this includes those left unused for other nodes' debts.
+    /// The parts of this node's share that no spent token needs, and that it can therefore transfer. With `paysDebt`
+    /// this includes those left unused for other nodes' debts.
     func freeParts(paysDebt: Bool = false) -> Int64 {
         guard hindrance == nil else { return 0 }
         let kept = account.share.faults.contains(.givesSpentTokens) ? 0 : rule.parts(forTokens: spent)
@@ -177,7 +181,7 @@ extension QuotaHandle {
         add(parts, to: receiver)
         key.context.pointee.quotas.needsDisk = true
         account.spending.meter.noteTransfer(now)
-        // Tokens booked in advance would now count as a debt.
+        // Renew the booking without tokens in advance, because with the smaller share those would count as a debt.
         book()
         key.partition.pointee.quotas.counts.transfers += 1
         workOutShare()

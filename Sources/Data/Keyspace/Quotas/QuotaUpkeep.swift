@@ -6,7 +6,8 @@ import A2Base
 import A2CRDT
 
 extension QuotaHandle {
-    /// Returns whether the account is still needed.
+    /// Performs the quota's periodic upkeep: records write-offs, pays debts, removes expired bookings and deleted
+    /// budgets, and returns transfers when idle. Returns whether the account is still needed.
     fileprivate func keepUp() -> Bool {
         workOutShare()
         let ledger = key.quotaLedger
@@ -14,7 +15,8 @@ extension QuotaHandle {
         account.nextUpkeepMilliseconds = now.steady + Int64(min(horizonMilliseconds / 4, 3000))
         // Write-offs need no lease. A node that has joined while a member is dead may not get one for a long time.
         recordWriteOffs(ledger, roster)
-        // Bookings expire by the wall clock, which peers have not confirmed yet.
+        // The remaining steps need a lease: bookings expire by the wall clock, and without a lease the peers have not
+        // confirmed that clock.
         guard coordinator.mayDivide(among: roster, steady: now.steady, wall: now.wall) || rule.isApproximate else {
             return true
         }
@@ -53,7 +55,7 @@ extension QuotaHandle {
         }
     }
 
-    /// The node with the largest share covers a negative one.
+    /// If this node has the largest share, transfers enough to the node with the most negative share to cover it.
     private func payDebt(_ ledger: QuotaLedger, _ roster: QuotaRoster) {
         let holdings = holdings(ledger, roster).sorted { ($0.parts, $0.owner.node) < ($1.parts, $1.owner.node) }
         guard !rule.isApproximate, let debtor = holdings.first, holdings.last?.owner == owner(roster.own) else {
@@ -62,7 +64,8 @@ extension QuotaHandle {
         give(parts: -debtor.parts, to: debtor.owner, paysDebt: true)
     }
 
-    /// All nodes match receivers with donors in the same order, so that no donor is repaid twice.
+    /// Returns the parts that this node has received to their donors, or removes its counter once that is zero. All
+    /// nodes match receivers with donors in the same order, so that no donor is repaid twice.
     private func giveBack(_ ledger: QuotaLedger, _ roster: QuotaRoster) {
         guard var surplus = ledger.change(of: roster.own.node) else { return }
         if surplus == 0 {
@@ -128,7 +131,8 @@ extension QuotaHandle {
         return false
     }
 
-    /// Prepares the drop of the partition. Returns whether the other holders can divide this node's share now.
+    /// Prepares for this node to drop the partition. Returns whether the other holders can divide this node's share
+    /// now.
     ///
     /// They respect the node's booking with a margin for wrong clocks, which would be long compared with a short
     /// period. So for a short period the node waits until its tokens are replenished, and keeps transferring those that
@@ -180,7 +184,8 @@ extension UnsafeMutablePointer<Partition> {
         return (keys, next)
     }
 
-    /// One slice: a bucket of ledgers, which peers may have written, and some of the accounts.
+    /// Runs one slice of the quota upkeep: one bucket of ledgers, which peers may have written, and some of the
+    /// accounts.
     public func keepQuotasUp(
         _ coordinator: QuotaCoordinator, steadyMilliseconds now: Int64,
         _ context: UnsafeMutablePointer<ExecutionContext>
@@ -209,7 +214,7 @@ extension UnsafeMutablePointer<Partition> {
 }
 
 extension QuotaBook {
-    /// Call when the partition was dropped.
+    /// Removes all accounts. Call when the node has dropped the partition.
     public mutating func removeAccounts() { while !accounts.isEmpty { remove(at: accounts.count - 1) } }
 
     public static let accountsPerSlice = 32

@@ -50,13 +50,14 @@ public struct GroupHandle {
 
     public struct Offer {
         public var entries: [StreamEntry] = []
-        /// The progress including `entries`.
+        /// The group's progress once `entries` are delivered.
         public var progress: GroupProgress
         /// Other entries were withheld because it is another node's turn.
         public var hasWithheld = false
     }
 
-    /// The first undelivered entries that this node may deliver in its turn.
+    /// Up to `limit` of the first undelivered entries that this node may deliver in its turn; with nil `turns` it may
+    /// deliver any. Nothing is written.
     public func offer(limit: Int, _ turns: Turns?) -> Offer {
         var offer = Offer(progress: progress)
         var found: [(entry: StreamEntry, from: StreamID)] = []
@@ -76,7 +77,8 @@ public struct GroupHandle {
                 var from = gap.lowerBound
                 stream.cells.visit(open) { cell in
                     let entry = stream.entry(cell, &copies)
-                    // Sixteen consecutive entries share their turns, which keeps the spans few.
+                    // Sixteen consecutive entries go to the same node in each turn, so that the group's progress needs
+                    // few spans.
                     if turns?.isOurs(lot: entry.number >> 4, written: stream.cells.stamp(of: cell), at: nowMilliseconds)
                         ?? true
                     {
@@ -138,8 +140,8 @@ public struct GroupHandle {
         }
     }
 
-    /// Whether a pending entry that is missing from the stream was deleted. One region's delivery can arrive before the
-    /// entry itself, which a third region added.
+    /// Whether the pending entry with this id has certainly arrived here, so that it was deleted if it is missing from
+    /// the stream. One region's delivery can arrive before the entry itself, which a third region added.
     public func hasSeenEntry(_ id: StreamID) -> Bool {
         let partition = stream.cells.key.partition
         guard !partition.pointee.isStandalone,
@@ -158,7 +160,7 @@ public struct GroupHandle {
         cell.withView { _ = stream.removeCell($0) }
     }
 
-    /// NOACK: the delivery writes no cell of its own.
+    /// Notes a delivery with NOACK for conflict detection. Such a delivery writes no cell of its own.
     public func deliverAcknowledged(_ id: StreamID) {
         guard stream.cells.key.mayBeClaimed else { return }
         StreamName.pending.prefix(name, then: id.bytes).withView {
@@ -166,7 +168,7 @@ public struct GroupHandle {
         }
     }
 
-    /// The entry must be pending.
+    /// Replaces the claim on the entry, which must be pending.
     public func redeliver(_ id: StreamID, _ claim: StreamClaim) {
         stream.write(claim, as: StreamName.reclaimed.prefix(name, then: id.bytes))
     }
@@ -182,7 +184,8 @@ public struct GroupHandle {
 
     // MARK: consumers
 
-    /// Sorted by name, each with its pending ids. A consumer that another region removed is listed while it has any.
+    /// The group's consumers, sorted by name, each with its pending ids. A consumer that another region removed is
+    /// listed while it has pending entries.
     public var consumers: [(name: [UInt8], times: ConsumerTimes, pending: [StreamID])] {
         var found: [[UInt8]: (times: ConsumerTimes, pending: [StreamID])] = [:]
         stream.forEachCell(under: StreamName.consumer.prefix(name)) { found[$0.array] = (ConsumerTimes($1), []) }
@@ -222,7 +225,8 @@ public struct GroupHandle {
         if known == nil { stream.cells.notify("xgroup-createconsumer") }
     }
 
-    /// `pending` is what `consumers` lists for it.
+    /// Removes the consumer and acknowledges its pending entries. `pending` must be the ids that `consumers` lists for
+    /// it.
     public func remove(consumer: [UInt8], pending: [StreamID]) {
         for id in pending { acknowledge(id) }
         StreamName.consumer.prefix(name, then: consumer).withView { _ = stream.removeCell($0) }
@@ -245,7 +249,7 @@ extension StreamHandle {
 
     public var gapEntryCount: Int { groups.reduce(0) { $0 + $1.gapEntryCount } }
 
-    /// Whether it remembers the ids of XADD with IDMP.
+    /// Whether the stream has records of XADD with IDMP, expired or not.
     public var hasIdempotentAdds: Bool { !places(under: [StreamName.idempotentOrder.rawValue]).isEmpty }
 
     /// CREATE and SETID: the group skips the entries up to `id` that this node has seen, and receives all others.

@@ -27,7 +27,8 @@ public struct IdempotenceHandle {
         entry.milliseconds <= UInt64(clamping: stream.cells.key.nowMilliseconds - Int64(limits.durationSeconds) * 1000)
     }
 
-    /// The entry that an earlier XADD with this idempotent id has made. It may have been deleted since.
+    /// The id of the entry that an earlier XADD with this idempotent id has made; nil if there is no unexpired record.
+    /// The entry may have been deleted since.
     public func entry(producer: [UInt8], idempotentID: [UInt8]) -> StreamID? {
         let target: IdempotentAdd.Target? = stream.read(StreamName.idempotentID.prefix(producer, then: idempotentID))
         return target.flatMap { isExpired($0.entry) ? nil : $0.entry }

@@ -9,7 +9,7 @@ import A2CRDT
 
 struct OvertakenGroups {
     let stream: DatabaseKey
-    /// Nil for all groups.
+    /// The name of the destroyed group; nil if the whole stream, and so every group, was removed.
     let group: [UInt8]?
     /// Only local writes up to this stamp are removed; later ones have seen the remove. Log replay computes the same
     /// stamp.
@@ -26,7 +26,8 @@ struct OvertakenGroups {
 }
 
 extension Partition {
-    /// A peer's frame has removed the stream, or one of its groups.
+    /// Queues the removal of this node's concurrent group cells, after a peer's frame has destroyed `group`, or the
+    /// whole stream for nil. Does nothing if the frame has seen all local writes.
     mutating func noteOvertaken(_ group: [UInt8]?, in stream: UnsafeMutablePointer<Collection>, by frame: FrameContext)
     {
         guard frame.origin != replica, !latestOwnStamp.isZero, !frame.covers(latestOwnStamp) else { return }
@@ -38,8 +39,8 @@ extension Partition {
 
 extension StreamHandle {
     fileprivate func ownCells(of overtaken: OvertakenGroups) -> [[UInt8]] {
-        // The author of the write had destroyed or reset the group itself. If two regions both recreate a group, it is
-        // kept.
+        // Keep the group if its epoch shows that this node had destroyed or reset it too. So a group that two regions
+        // both recreate is kept.
         if let group = overtaken.group?.withView({ group($0) }), group.start.epoch >= ledger.nextEpoch { return [] }
         var kinds: [StreamName] = [.group, .progress, .consumer, .pending, .reclaimed]
         if overtaken.group == nil, length == 0 {

@@ -13,7 +13,8 @@ public struct StreamHandle {
     /// The lane that this node adds to.
     public var ownLane: UInt16 { cells.key.partition.pointee.replica.rawValue }
 
-    /// The first id from this one on that no other node can choose. A standalone node makes the same ids as Redis.
+    /// The lowest id at or above `id` that no other node can choose; nil if there is none. A standalone node returns
+    /// `id`, and so makes the same ids as Redis.
     public func ownID(from id: StreamID) -> StreamID? {
         cells.key.isStandalone ? id : id.ownFromHere(cells.key.partition.pointee.replica)
     }
@@ -38,7 +39,8 @@ public struct StreamHandle {
         return place(of: prefix)..<place(of: behind)
     }
 
-    /// Visits each cell with the rest of its name and its value. Not for entries, which alone are packed.
+    /// Visits each cell whose name has this prefix, with the rest of its name and its value. It skips packed cells, so
+    /// it must not be used for stream entries, the only cells that are packed.
     func forEachCell(under prefix: [UInt8], _ body: (ByteView, ByteView) -> Void) {
         let ranks = cells.ranks
         ranks.visitLoose(from: prefix.withView { ranks.looseCountBefore($0) }) { cell in
@@ -83,7 +85,8 @@ public struct StreamHandle {
 
     public var length: Int { cells.count - firstEntryPlace }
 
-    /// Copies a value that may have been spelled, so that the entry outlives the visit.
+    /// The stream entry in this cell. A value that may have been decoded into scratch memory is copied, so that the
+    /// entry outlives the visit.
     func entry(_ cell: CollectionElement, _ copies: inout StreamEntryCopies?) -> StreamEntry {
         let value = bytes(cell.value)
         guard value.count < PackedCell.scratchBytes else { return StreamEntry(name: cell.name, value: value) }
@@ -164,8 +167,8 @@ public struct StreamHandle {
         return (ledger.top, ledger.number(of: ownLane))
     }
 
-    /// Whether all ledger cells and entries are packed. Only the first and the last loose cell are tested, because
-    /// ledger cells sort before the groups' cells, and entries after them.
+    /// Whether all entries are packed and there is no ledger cell. Only the first and the last loose cell are tested,
+    /// because ledger cells sort before the groups' cells, and entries after them.
     private var hasOnlyGroupCellsLoose: Bool {
         let ranks = cells.ranks
         return ranks.looseCount == 0
@@ -185,13 +188,14 @@ public struct StreamHandle {
         context.pointee.elementText.shrink(to: 4096)
     }
 
-    /// `writesMore`: the command will write other cells, or remove this entry.
+    /// Adds an entry to this node's lane. Pass `writesMore` if the command will write other cells or remove this entry,
+    /// so that a draft is opened.
     public func add(_ id: StreamID, _ value: ByteView, writesMore: Bool) {
         if writesMore { cells.key.openDraft() }
         StreamName.withEntry(id, lane: ownLane) { _ = cells.set($0, to: .bytes(value)) }
     }
 
-    /// `areDeleted`: by XDEL, not by trimming.
+    /// Removes the entries, and updates the ledger if necessary. `areDeleted` is true for XDEL, and false for trimming.
     public func remove(_ entries: [StreamEntry], areDeleted: Bool) {
         var ledger = ledger
         var isLedgerNews = false

@@ -32,7 +32,8 @@ extension StreamHandle {
         let awaited = heard.filter { isMember($0.replica) }
         let firstHidden = entries[first...].firstIndex { entry in
             let stamp = stamp(of: entry)
-            // No fence ever passes an id that a client chose far in the future.
+            // Stop withholding an entry after `patienceMilliseconds`, because no fence ever passes an id that a client
+            // chose far in the future.
             if now - stamp.unixMilliseconds >= patienceMilliseconds { return false }
             return !awaited.allSatisfy { fence in
                 fence.replica == stamp.replica || partition.pointee.hasFrame(of: fence.replica, dependingOn: stamp)

@@ -26,7 +26,7 @@ struct CompactCounter {
     static let partBytes = 24
 
     var modified = Stamp.zero
-    /// Zero without a base.
+    /// The stamp of the SET that wrote the base; zero without a base.
     var baseDot = Stamp.zero
     var base: Int64 = 0
     var isBaseSettled = false
@@ -115,7 +115,7 @@ struct CompactCounter {
         }
     }
 
-    /// Removes what a writer had observed.
+    /// Removes the writes that a clear's author had observed: those for which `covers` is true, and all settled parts.
     mutating func clear(_ covers: (Stamp) -> Bool) {
         if !baseDot.isZero, isBaseSettled || covers(baseDot) { removeBase() }
         removeRuns(covers)
@@ -137,7 +137,8 @@ struct CompactCounter {
         isBaseSettled = false
     }
 
-    /// This and the following methods return false if the result does not fit, and leave the value unusable.
+    /// Applies a reset of the dot's replica, unless a later one is present. This and the following methods return false
+    /// if the result does not fit, and leave the value unusable.
     mutating func raise(_ dot: Stamp, sum: Int64) -> Bool {
         if let present = reset(of: dot.replica) {
             guard dot > parts[present].last else { return true }
@@ -180,7 +181,8 @@ struct CompactCounter {
         if let index = reset(of: dot.replica), parts[index].last == dot { remove(index) }
     }
 
-    /// Compacts causally stable history.
+    /// Compacts causally stable history. Returns false if the general form is needed, as when the cut has passed the
+    /// deadline or the sum overflows.
     mutating func settle(_ cut: Stamp) -> Bool {
         let deadline = deadline
         if let deadline, deadline <= cut.unixMilliseconds { return false }

@@ -97,14 +97,16 @@ struct ConcurrentValues {
 
     private var loserBytes: Int { (0..<count - 1).reduce(0) { $0 + Self.loserHeadBytes + values[$1].text.count } }
 
-    /// A DEL looks only at the latest value, so it would begin no epoch for a HyperLogLog among the losers.
+    /// Whether there are several values, and they can be stored in one entry. No loser may be a HyperLogLog: a DEL
+    /// looks only at the latest value, so it would begin no epoch.
     private var fitsEntry: Bool {
         count > 1 && loserBytes <= MarkedValue.loserBytesMax
             && values[count - 1].text.count < Limits.sharedValueBytesMin
             && (0..<count - 1).allSatisfy { HyperLogLog.form(of: values[$0].text) == nil }
     }
 
-    /// The losers are copied first, because storing frees the entry that they may point into.
+    /// Stores the values as the key's `MarkedValue`. The losers are copied first, because storing frees the entry that
+    /// they may point into.
     private func store(at position: SlotPosition?, for key: KeyHandle) {
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: loserBytes) { buffer in
             guard let start = buffer.baseAddress else { preconditionFailure("concurrent values without a loser") }

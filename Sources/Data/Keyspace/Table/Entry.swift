@@ -78,7 +78,7 @@ public struct Entry {
         nonmutating set { flags = newValue ? flags | Self.flagWaits : flags & ~Self.flagWaits }
     }
 
-    /// Belongs to a draft: `stamp` is the key's number there.
+    /// The entry belongs to a draft, and its `stamp` field holds the key's number in the draft.
     @inline(__always)
     var isDrafted: Bool {
         get { flags & Self.flagDrafted != 0 }
@@ -112,7 +112,8 @@ public struct Entry {
         nonmutating set { flags = newValue ? flags | Self.flagClosed : flags & ~Self.flagClosed }
     }
 
-    /// The value is kept for a rollback. For other gone entries, the state itself shows that they are gone.
+    /// Whether the current draft has deleted the key. The entry still has its value, for a rollback, whereas the state
+    /// of other gone entries shows that they are gone.
     @inline(__always)
     var isDeletedByDraft: Bool { isDrafted && isGone }
 
@@ -192,7 +193,8 @@ public struct Entry {
     /// Memory used by the entry and everything that it owns.
     public var footprintBytes: Int { footprintBytes(samplesMax: Table.samplesDefault) }
 
-    /// The same, from at least the default number of a collection's loose cells.
+    /// Like `footprintBytes`, but estimates a collection from `samplesMax` of its loose cells, or from the default
+    /// number if that is higher.
     public func footprintBytes(samplesMax: Int) -> Int {
         if kind == .collection {
             // A collection that was opened only to be read is closed again after the command.

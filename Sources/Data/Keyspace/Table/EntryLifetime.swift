@@ -7,7 +7,8 @@ extension Entry {
     @inline(__always)
     var effectiveDeadline: Int64? { hasDeadline ? deadlineMilliseconds : nil }
 
-    /// The deadline, or the latest horizon by the given time: writes may outlive the first deadline and expire later.
+    /// When the last expired part of the entry expired, as of the given time; its deadline if nothing has expired, and
+    /// nil if it has none. Writes may outlive the first deadline and expire later.
     func lastEnd(at unixMilliseconds: Int64) -> Int64? {
         guard let first = effectiveDeadline, first <= unixMilliseconds, first <= stamp.unixMilliseconds else {
             return effectiveDeadline

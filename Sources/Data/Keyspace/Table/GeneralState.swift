@@ -23,7 +23,7 @@ final class GeneralState {
     /// For an element: the flagged horizon of its collection (see `CollectionLifetime`).
     fileprivate(set) var horizon: Int64 = 0 { didSet { shownUntilMilliseconds = .min } }
 
-    /// The state without the parts before that horizon.
+    /// The state without the parts stamped before `horizon`.
     var unhidden: KeyState { state.hiding(before: horizon) }
 
     init(_ state: KeyState) {
@@ -63,7 +63,7 @@ final class GeneralState {
 
     deinit { draftBlock?.release() }
 
-    /// Grows when the value is read.
+    /// The memory of the cached visible value and of `draftBlock`. It can grow on a read, which fills the cache.
     var shownBytes: Int { (shown?.capacity ?? 0) + (draftBlock?.footprintBytes ?? 0) }
 
     fileprivate func keepForNextDraft(_ block: CountedBlock) {
@@ -106,7 +106,7 @@ final class GeneralState {
         return patch
     }
 
-    /// Returns whether the visible value has changed.
+    /// Applies `merge`, which merges a record with packs, to the state. Returns whether the visible value has changed.
     fileprivate func repack(_ merge: (inout KeyState) -> Void) -> Bool {
         let before = state.cell.visible
         stateBytes -= state.footprintBytes
@@ -166,14 +166,16 @@ struct InPlaceString {
         return true
     }
 
-    /// `block` must have the visible value.
+    /// Retains `block`, so that the next transaction need not copy the value. The block must hold the current visible
+    /// value.
     func keepForNextDraft(_ block: CountedBlock) {
         let before = general.shownBytes
         general.keepForNextDraft(block)
         key.partition.pointee.shownBytes += general.shownBytes - before
     }
 
-    /// Call after reading the value, which drops an outdated block. The reference passes to the caller.
+    /// Takes the block that `keepForNextDraft` has kept, if any; its reference passes to the caller. Read the value
+    /// first, because that drops an outdated block.
     func takeDraftBlock() -> CountedBlock? {
         key.partition.pointee.shownBytes -= general.draftBlock?.footprintBytes ?? 0
         return general.draftBlock.take()

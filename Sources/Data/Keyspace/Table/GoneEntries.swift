@@ -13,7 +13,7 @@ extension Partition {
             + (collections.touched.isEmpty ? 0 : collections.uncountedChange(database))
     }
 
-    /// The counted keys that have a deadline.
+    /// The number of keys with a deadline among those that `count(database:)` counts.
     public func volatileCount(database: Int) -> Int {
         tables[database].volatileCount - tables[database].goneVolatileCount
     }

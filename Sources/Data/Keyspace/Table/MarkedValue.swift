@@ -15,7 +15,7 @@ import A2CRDT
 
 struct MarkedValue {
     var modified = Stamp.zero
-    /// Nil for the marks of a collection.
+    /// The SET whose value is visible; nil for the marks of a collection.
     private(set) var winner: WinningSet?
     private(set) var isSetSettled = false
     /// Points into the entry or state that this was read from.
@@ -77,7 +77,8 @@ struct MarkedValue {
         if marks.isBlank { losers = entry.markedHead.dropFirst(at + 1 - entry.valueAddress) }
     }
 
-    /// Calls `body` if the state has this form.
+    /// Calls `body` with the state as a marked value. Returns false, without calling it, if the state does not have
+    /// this form.
     static func with(_ state: KeyState, _ body: (MarkedValue) -> Void) -> Bool {
         guard let marks = CompactLifetime(state.lifetime), !marks.isBlank else { return false }
         var value = MarkedValue()
@@ -117,7 +118,8 @@ struct MarkedValue {
     /// Whether the string expires as a plain one does, all at once.
     var isWhole: Bool { deadline != Lifetime.longAgo }
 
-    /// Whether a clear removes all of it.
+    /// Whether a clear removes the value, the losers and all marks. `covers` says which writes the clear's author had
+    /// observed.
     func isRemoved(by covers: (Stamp) -> Bool) -> Bool {
         var isRemoved = (winner.map { isSetSettled || covers($0.dot) } ?? true) && !marks.contains { !covers($0.dot) }
         ConcurrentValues.forEach(among: losers) { dot, _ in isRemoved = isRemoved && covers(dot) }
@@ -195,11 +197,11 @@ struct MarkedValue {
 }
 
 extension Entry {
-    /// Valid only for kind `.marked`.
+    /// The string value of an entry, which must be of kind `.marked`.
     @inline(__always)
     var markedText: ByteView { inlineBytes.dropFirst(MarkedValue.headBytes(at: valueAddress)) }
 
-    /// Valid only for kind `.marked`.
+    /// The encoded head, which precedes `markedText`, of an entry that must be of kind `.marked`.
     @inline(__always)
     var markedHead: ByteView { inlineBytes.slice(0, MarkedValue.headBytes(at: valueAddress)) }
 }

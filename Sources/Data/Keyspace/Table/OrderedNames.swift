@@ -14,7 +14,7 @@ public final class OrderedNames {
     private(set) var count = 0
     private var nameBytes = 0
     private var nextLeafToPrune = 0
-    /// The position in the table from which names are still missing.
+    /// The table position from which names have yet to be added; nil once the index is complete.
     fileprivate var unreadPosition: UInt64? = 0
 
     private static let leafNamesMax = 256
@@ -101,13 +101,13 @@ public final class OrderedNames {
 }
 
 extension Partition {
-    /// Not part of `usedBytes`, which every write under maxmemory computes.
+    /// The memory of the ordered name index. It is not part of `usedBytes`, which every write under maxmemory computes.
     public var orderedNamesBytes: Int { mutating get { names?.footprintBytes ?? 0 } }
 
     public var hasOrderedNames: Bool { mutating get { names.map { $0.unreadPosition == nil } ?? false } }
 
-    /// The index is built on demand, so that only a partition with range scans pays for it. With `bucketsMax` this is one
-    /// slice of that work, and the result may be incomplete.
+    /// The database's key names in order. The index is built on demand, so that only a partition with range scans pays
+    /// for it. With `bucketsMax` this is one slice of that work, and the result may be incomplete.
     public mutating func orderedNames(database: Int, bucketsMax: Int = .max) -> OrderedNames {
         if let names, names.database == database, names.unreadPosition == nil { return names }
         // An index built after a drafted FLUSHDB is not kept, because a rollback would restore keys that it lacks.
@@ -126,7 +126,8 @@ extension Partition {
         if let names, table == tables + names.database { names.insert(entry.key) }
     }
 
-    /// One slice, outside any draft. Returns whether more than a fifth of the index is still stale.
+    /// Removes the absent names of one leaf if more than about a fifth of the index is stale. Returns whether it did,
+    /// so that more may remain. Call outside any draft.
     public mutating func pruneOrderedNames() -> Bool {
         guard let names, names.count > tables[names.database].count * 5 / 4 + 64 else { return false }
         names.prune { name in tables[names.database].find(hash(of: name)) { $0.key == name } != nil }

@@ -26,15 +26,16 @@ struct ResurrectedKeys {
     /// The current write has removed a key entirely.
     var hasRemoval = false
 
-    /// The current write has removed the last of a key whose latest record has this stamp. That record may be a partial
-    /// remove with a later stamp than the current write's.
+    /// Notes that the current write has removed a key entirely. `modified` is the stamp of the key's latest record,
+    /// which may be a partial remove with a later stamp than the current write's.
     @inline(__always)
     mutating func noteVanishing(_ modified: Stamp) {
         latestRemoval = max(latestRemoval, modified)
         hasRemoval = true
     }
 
-    /// Call when the current write is complete.
+    /// Records `stamp` as that of a remove if the current write has removed a key entirely. Call when that write is
+    /// complete.
     @inline(__always)
     mutating func noteWrite(_ stamp: Stamp) {
         if hasRemoval { noteRemoval(stamp) }
@@ -46,7 +47,7 @@ struct ResurrectedKeys {
         hasRemoval = false
     }
 
-    /// Call when inserting a key that was absent.
+    /// Notes the key as resurrected if its stamp is below the latest remove. Call when inserting a key that was absent.
     @inline(__always)
     mutating func noteInsert(_ stamp: Stamp) {
         if stamp < latestRemoval { noteReturn(stamp, after: latestRemoval) }
@@ -65,7 +66,7 @@ struct ResurrectedKeys {
     @inline(__always)
     func mayContain(_ stamp: Stamp) -> Bool { stamp >= min(former.first, present.first) && stamp < raised }
 
-    /// Every member has applied everything up to `cut`.
+    /// Drops the older span once `cut` covers its removes. Every member must have applied all writes up to `cut`.
     mutating func settle(_ cut: Stamp) {
         guard cut >= former.removal else { return }
         former = present

@@ -27,7 +27,8 @@ struct SpentResets {
         queue.insert(Reset(cell: cell, dot: dot), awaiting: Stamp(tick: cell.tick, replica: dot.replica))
     }
 
-    /// Call before storing a cell. `former` is its previous entry, whose spent resets are already queued.
+    /// Queues the cell's newly spent resets. Call before storing the cell. `former` is its previous entry, whose spent
+    /// resets are already queued.
     mutating func enqueue(_ spent: [Stamp], of handle: KeyHandle, modified: Stamp, former: Entry?) {
         if spent.isEmpty || handle.partition.pointee.isStandalone
             || handle.partition.pointee.faults.contains(.resetsWaitForAll)
@@ -39,7 +40,7 @@ struct SpentResets {
         for dot in spent where !known.contains(dot) { insert(dot, of: cell) }
     }
 
-    /// Removes one slice of the resets that may be dropped from the queue.
+    /// Takes from the queue, and returns, up to `sliceMax` resets that may now be dropped.
     mutating func takeReady(hasAllOwnWrites: Bool, _ causal: borrowing CausalState) -> [Reset] {
         var ready: [Reset] = []
         while ready.count < Self.sliceMax,
@@ -89,7 +90,7 @@ extension CausalState {
         if cellTick <= settleCut.tick || faults.contains(.dropsResetsEarly) { return true }
         let author = dot.replica
         if author == replica { return hasAllOwnWrites && dot <= latestOwnStamp }
-        // The increments that it removes may still be in flight.
+        // Keep the reset while the increments that it removes may still be in flight.
         guard receiver.versions.covers(dot) else { return false }
         // Heartbeats give the progress of an author that writes nothing here. The dependencies of the author's frames
         // also cover an unreachable member's writes after that member's last fence.

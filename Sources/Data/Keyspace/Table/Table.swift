@@ -114,7 +114,7 @@ struct Table: ~Copyable {
     private var movedCount = 0
     /// Entries with a deadline.
     var volatileCount = 0
-    /// Entries flagged as gone, and how many of them have a deadline.
+    /// The number of entries flagged as gone. `goneVolatileCount` counts those of them that have a deadline.
     var goneCount = 0
     var goneVolatileCount = 0
     /// The sampled mean deadline of the entries; 0 while unknown.
@@ -159,7 +159,8 @@ struct Table: ~Copyable {
         if let bucket = bucket(for: hash) { a2_prefetch_read(bucket.address) }
     }
 
-    /// Prefetches the candidate entry for the hash. The bucket should be in cache by now.
+    /// Prefetches the first entry whose tag matches the hash: its start and the cache line at `secondLineOffset`, and
+    /// with `isLong` three more lines. The bucket should have been prefetched earlier.
     @inline(__always)
     func prefetchEntry(_ hash: UInt64, secondLineOffset: Int, isLong: Bool = false) {
         guard let bucket = bucket(for: hash) else { return }
@@ -269,7 +270,7 @@ struct Table: ~Copyable {
 
     // MARK: Size
 
-    /// 1, 2, 4 … 64, then two sizes per doubling: 96, 128, 192 …
+    /// The next larger bucket count in the series 1, 2, 4 … 64, and then two sizes per doubling: 96, 128, 192 …
     private static func size(above count: Int) -> Int {
         if count < 64 { return max(count * 2, 1) }
         return count & (count - 1) == 0 ? count + count / 2 : count / 3 * 4
@@ -434,7 +435,7 @@ struct Table: ~Copyable {
         return Self.start(of: Self.index(position, bucketCount), bucketCount)
     }
 
-    /// The first hash after the bucket that holds `position`.
+    /// The first hash after the bucket that holds `position`; nil after the last bucket.
     private func end(of position: UInt64) -> UInt64? {
         if oldBuckets != nil {
             let old = Self.index(position, oldBucketCount)

@@ -102,7 +102,8 @@ struct WaitingCounters {
 }
 
 extension KeyHandle {
-    /// Returns false, and changes nothing, if the general path is needed.
+    /// Settles the counter or marked value in its compact form. Returns false, and changes nothing, if the general path
+    /// is needed.
     fileprivate func settleCompactly(_ position: SlotPosition) -> Bool {
         guard position.entry.kind == .counter else {
             var value = MarkedValue(position.entry)
@@ -142,7 +143,7 @@ extension WaitingCounters.Place {
         }?.entry
     }
 
-    /// Nil if the cell's collection no longer exists, or is closed.
+    /// The table that holds the cell; nil if the cell's collection no longer exists, or is closed.
     func table(in tables: UnsafeMutablePointer<Table>) -> UnsafeMutablePointer<Table>? {
         if type == .string { return tables + Int(database) }
         return owner(in: tables).flatMap { $0.isClosed ? nil : $0.collection.looseCells }
@@ -176,8 +177,9 @@ extension WaitingCounters.Place {
         }
     }
 
-    /// Most marks of a closed collection are too recent, or have nothing to drop, and opening it would cost more than its
-    /// write did. Returns false, and changes nothing, if it must be opened.
+    /// Handles this queue item without opening the closed hash `owner`, which would cost more than its write did. That
+    /// suffices for most marks, which are too recent or have nothing to drop. Returns false, and changes nothing, if
+    /// the collection must be opened.
     private func settlesClosed(_ owner: Entry, upTo cut: Stamp, _ partition: inout Partition) -> Bool {
         guard owner.isClosed, ClosedCollection(owner: owner).isHashInMemory, !partition.isStandalone else {
             return false
@@ -201,7 +203,8 @@ extension WaitingCounters.Place {
         return true
     }
 
-    /// Calls `body` with the handle of a cell, which it stores in another form with the same value.
+    /// Calls `body` with the handle of the cell at `position`. `body` must keep the cell's value, and may only change
+    /// its form.
     @inline(__always)
     func rewrite(
         at position: SlotPosition, table: UnsafeMutablePointer<Table>, partition: inout Partition,

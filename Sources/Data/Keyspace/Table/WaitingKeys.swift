@@ -1,10 +1,10 @@
-/// A duplicate-free FIFO queue of keys in general form that wait for the cut.
+/// A duplicate-free FIFO queue of cells in general form that wait for a cut, usually the settle cut, to advance.
 import A2Base
 import A2CRDT
 
 struct WaitingKeys {
     private var order: [DatabaseKey] = []
-    /// Looked up, never iterated.
+    /// The keys in `order`, for detecting duplicates. Never iterated, so the set's order does not matter.
     private var members: Set<DatabaseKey> = []
     /// The cut at the last pass. There is nothing to do until it advances.
     private(set) var cut = Stamp.zero

@@ -19,7 +19,7 @@ struct ColdKeys {
 
     var borrowed: [BorrowedString] = []
     var hand = SpillHand()
-    /// The bytes of the partition's records.
+    /// The total bytes of the partition's records in the tier.
     var recordBytes = 0
 
     /// The memory that the store needs to find a record.
@@ -61,7 +61,9 @@ extension Partition {
         }
     }
 
-    /// `isUnchanged`: no frame or state has been applied since the strings were loaded.
+    /// Ends the loan of each string loaded from the tier. With `isUnchanged`, which means that no frame or state has
+    /// been applied since the load, a string that was read for the first time becomes a stub again. All others stay in
+    /// memory.
     mutating func endBorrowingStrings(isUnchanged: Bool) {
         while let borrowed = cold.borrowed.popLast() {
             let stub = borrowed.stub
@@ -85,8 +87,9 @@ extension Partition {
         }
     }
 
-    /// Histories do not settle while they are on disk, so that the cut of a returning member causes no reads. Settling
-    /// changes no visible value, so the fingerprint in the stub stays that of the other nodes.
+    /// Queues a loaded cell for settling if it has history. Histories do not settle while they are on disk, so that the
+    /// cut of a returning member causes no reads. Settling changes no visible value, so the fingerprint in the stub
+    /// stays equal to that of the other nodes.
     fileprivate mutating func awaitSettling(of entry: Entry, at place: CellPlace, hash cellHash: UInt64) {
         if entry.kind == .general { return unsettled.insert(DatabaseKey(place)) }
         guard entry.isUnsettled, !entry.waits, !isStandalone else { return }
@@ -157,7 +160,7 @@ extension Partition {
         return true
     }
 
-    /// Frees the cold keys from a position to the end of its bucket, without a record.
+    /// Frees the cold keys from a position to the end of its bucket, without writing a record to the frame.
     mutating func forgetColdKeys(database: Int, from position: UInt64) {
         var stubs: [Entry] = []
         _ = tables[database].visit(position) { if $0.entry.isCold { stubs.append($0.entry) } }
@@ -191,7 +194,8 @@ extension UnsafeMutablePointer<Collection> {
         partition.awaitSettling(of: entry, at: place(ofElement: entry.key), hash: hash)
     }
 
-    /// Call for a borrowed collection that stays in memory, before its entry changes.
+    /// Ends the loan of a collection that stays in memory: releases its record in the tier, and resumes its settling.
+    /// Call before its entry changes.
     @inline(never)
     func keepBorrowed(_ partition: inout Partition) {
         partition.releaseRecord(of: Stub(pointee.owner))

@@ -35,7 +35,8 @@ public struct ColdRequest: Sendable {
         bytes += stub.recordBytes
     }
 
-    /// The partition must be locked.
+    /// Adds the key's record to the request if the key is cold and `need` requires its value. The partition must be
+    /// locked.
     public mutating func add(
         _ key: ByteView, database: Int, need: ValueNeed, in partition: UnsafeMutablePointer<Partition>
     ) {
@@ -50,7 +51,8 @@ public struct ColdRequest: Sendable {
         }
     }
 
-    /// For the records of a frame, which may be malformed. The partition must be locked.
+    /// Adds the cold keys that merging these records of a frame would load. The records may be malformed. The partition
+    /// must be locked.
     public mutating func add(keysOf records: ByteView, in partition: UnsafeMutablePointer<Partition>) {
         var reader = ByteReader(records)
         while !reader.isAtEnd, !isFull, partition.pointee.coldBytes > 0 {

@@ -23,9 +23,9 @@ public final class ColdStore: Sendable {
 
     /// Any thread may call these. A record is a multiple of eight bytes.
     public struct Operations: Sendable {
-        /// Never waits. Nil if there is no room.
+        /// Stores a record and returns its number; nil if there is no room. Never waits.
         public var append: @Sendable (ByteView) -> ColdID? = { _ in nil }
-        /// Waits for the disk, unless the record is pinned.
+        /// Returns the record's contents. Waits for the disk, unless the record is pinned.
         public var read: @Sendable (ColdID) -> [UInt64] = { _ in [] }
         public var release: @Sendable (ColdID) -> Void = { _ in }
         /// Reads the records, and keeps them in memory until `unpin`. Without a completion it waits for them. Records

@@ -16,7 +16,8 @@ public struct DeferredColdKeys: Sendable {
     private var isSorted = false
     private let countMax: Int
 
-    /// Sorting the default count takes a millisecond.
+    /// `countMax` is the number of keys at which the walk must take them. Sorting the default number takes a
+    /// millisecond.
     public init(countMax: Int = 16384) { self.countMax = workLimit(countMax, small: 8) }
 
     public var isEmpty: Bool { keys.isEmpty }
@@ -46,7 +47,7 @@ public struct DeferredColdKeys: Sendable {
         return keys.reversed()
     }
 
-    /// Call after `upcoming`.
+    /// Removes and returns the next key. Call only after `upcoming`, which sorts the keys.
     mutating func take() -> Key {
         let key = keys.removeLast()
         if keys.isEmpty {
@@ -68,7 +69,8 @@ public struct DeferredColdKeys: Sendable {
 }
 
 extension DeferredColdKeys.Key {
-    /// After a conflict, the key may have values of several types.
+    /// Visits the entries under the key's hash. There may be several, because after a conflict the key has values of
+    /// several types.
     func forEachValue(in partition: UnsafeMutablePointer<Partition>, _ body: (Entry) -> Void) {
         _ = partition.pointee.tables[Int(database)].find(hash) { entry in
             if partition.pointee.hash(of: entry.key) == hash { body(entry) }

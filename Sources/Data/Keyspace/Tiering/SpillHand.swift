@@ -7,11 +7,13 @@ import A2CRDT
 
 struct SpillHand {
     fileprivate var position = TablePosition()
-    /// The totals of the current round.
+    /// The number of keys that the current round has found eligible for spilling. The next two fields total their
+    /// bytes, and the bytes of values that wait to settle.
     fileprivate var eligibleCount = 0
     fileprivate var eligibleBytes = 0
     fileprivate var unsettledBytes = 0
-    /// Pauses the hand. Set after a round that found nothing eligible, until a step finds something.
+    /// Pauses the hand until this time, or until the partition has grown noticeably beyond `usedBytes`. Set after a
+    /// round that found nothing eligible, and nil once a step finds something.
     fileprivate var rest: (untilMilliseconds: Int64, usedBytes: Int)?
     /// The memory that the last round found it could not spill.
     fileprivate var ineligible = IneligibleMemory()
@@ -34,7 +36,8 @@ public struct SpillSampler {
     private var scaledColdness = 0
     private var candidates: [(position: SlotPosition, database: Int, coldness: Int)] = []
 
-    /// A smaller value would save too little beside its stub, and a larger one would delay the command that loads it.
+    /// The sizes of the values that may be spilled. A smaller value would save too little beside its stub, and a larger
+    /// one would delay the command that loads it.
     public static var valueBytes: ClosedRange<Int> { 256...1 << 20 }
     private static var sampleCount: Int { 16 }
     private static var bucketsPerStep: Int { 64 }
@@ -142,7 +145,7 @@ private struct SpillRule {
         recordBytesMax = store.recordBytesMax
     }
 
-    /// The memory of the value; nil if it has to stay.
+    /// The memory of the entry's value if it may be spilled; nil if it has to stay in memory.
     func eligibleBytes(of entry: Entry, database: Int, in partition: UnsafeMutablePointer<Partition>) -> Int? {
         guard !entry.isGone, (entry.effectiveDeadline ?? .max) > max(nowMilliseconds, entry.stamp.unixMilliseconds),
             let (bytes, cellCount) = size(of: entry), bytesMin...SpillSampler.valueBytes.upperBound ~= bytes,
@@ -172,7 +175,8 @@ private struct SpillRule {
             let cellCount = entry.collection.pointee.storage.count
             return (entry.collection.footprintBytes(samplesMax: Table.samplesDefault), cellCount + 1)
         case .general:
-            // SET and DEL replace a stub without reading it, so they could neither name its increments nor keep an epoch.
+            // A cell with increments, resets or an epoch stays in memory: SET and DEL replace a stub without reading
+            // it, so they could neither name its increments nor keep an epoch.
             let general = entry.general.takeUnretainedValue()
             let cell = general.state.cell
             return cell.hasIncrements || !cell.resets.isEmpty || !cell.epoch.isZero ? nil : (general.stateBytes, 1)
@@ -188,7 +192,8 @@ private struct SpillRule {
 }
 
 extension Partition {
-    /// The change in the memory that cannot be spilled since the last call, to be added to the node's total.
+    /// The change in the memory that cannot be spilled since the last call, to be added to the node's total. With
+    /// `isEnding`, it withdraws all that the partition has reported.
     public mutating func takeUnreportedIneligible(isEnding: Bool = false) -> IneligibleMemory {
         let bytes = isEnding ? 0 : min(cold.hand.ineligible.bytes, usedBytes)
         let unsettledBytes = min(cold.hand.ineligible.unsettledBytes, bytes)
@@ -196,7 +201,8 @@ extension Partition {
         return IneligibleMemory(bytes: bytes - former.bytes, unsettledBytes: unsettledBytes - former.unsettledBytes)
     }
 
-    /// The entry must be eligible. It stays if the store has no room.
+    /// Moves the entry's value to the store and leaves a stub; does nothing if the store has no room. The entry must be
+    /// eligible. `record` is a scratch buffer.
     fileprivate mutating func spill(
         _ position: SlotPosition, database: Int, to store: ColdStore, _ record: inout ByteBuffer
     ) {
@@ -228,7 +234,7 @@ extension Partition {
     }
 
     #if DEBUG
-        /// Does nothing unless the store `spillsAll`.
+        /// Spills every eligible key, for tests. Does nothing unless the store `spillsAll`.
         public mutating func rehearseSpilling() {
             guard let store = pages.coldStore, store.spillsAll, draftStamp.isZero else { return }
             settleTouched(.zero)
@@ -249,7 +255,7 @@ extension Partition {
             }
         }
 
-        /// Loads every cold value for good.
+        /// Loads every cold value, and keeps it in memory.
         mutating func loadEverything() {
             for database in 0..<databaseCount where cold.recordBytes > 0 {
                 var slots: [SlotPosition] = []

@@ -22,7 +22,7 @@ struct Stub {
     var recordBytes = 0
     /// A lower bound on `Entry.earliestStamp`, exact to the millisecond.
     var earliest = Stamp.distantFuture
-    /// The sum of the cells' fingerprints before the deadline.
+    /// The sum of the cells' fingerprints, which is valid until the key's deadline.
     var fingerprint: UInt128 = 0
 
     static var bytes: Int { 32 }
@@ -34,7 +34,8 @@ struct Stub {
 
     init(flags: UInt8) { self.flags = flags | Self.flagCold }
 
-    /// While a collection is open, the pointer to it replaces the stub's first word.
+    /// Decodes the stub in this entry. While a collection is open, the pointer to it replaces the stub's first word,
+    /// which is then read from `closedWord`.
     init(_ entry: Entry) {
         let start = entry.valueAddress
         let isOpen = entry.kind == .collection && !entry.isClosed
@@ -84,10 +85,11 @@ extension Entry {
     /// The stub of a string with a single write. Its stamp and deadline say all that a merge needs to replace it.
     var isColdAndPlain: Bool { kind == .cold && valueAddress.load(as: UInt8.self) & Stub.flagUnsettled == 0 }
 
-    /// For the image of a cell. An image has no use for its access word, so that tells the marks from an element.
+    /// Whether this entry image holds a collection's lifetime marks instead of an element. An image has no other use
+    /// for its access word, so that word stores the distinction.
     var isImageOfMarks: Bool { access == 1 }
 
-    /// The entry must not be a stub or an open collection.
+    /// Appends the entry's image to a tier record. The entry must not be a stub or an open collection.
     func appendImage(isMarks: Bool = false, to record: inout ByteBuffer) {
         guard kind == .general else {
             return appendImage(of: kind == .shared ? block.view : inlineBytes, isMarks: isMarks, to: &record)

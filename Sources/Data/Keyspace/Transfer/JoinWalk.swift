@@ -21,16 +21,17 @@ public final class JoinWalk {
     private let state: ByteView
     private let document: StateDocument
     private let partition: UnsafeMutablePointer<Partition>
-    /// Salted hashes of the sender's names. Looked up, never iterated.
+    /// Salted hashes of the names in the sender's state. Never iterated, so the set's order does not matter.
     private let names: Set<UInt64>
-    /// The state's cell count for each of its large collections. Looked up, never iterated.
+    /// The state's cell count for each of its large collections. Never iterated, so the dictionary's order does not
+    /// matter.
     private let sizes: [DatabaseKey: Int]
     private let largeCellsMin: Int
 
     private var phase = Phase.beginning
     private var known = StateContext(versions: VersionVector())
     private var keptFrom = Stamp.distantFuture
-    /// Clients' writes during the walk are later than this.
+    /// The partition's clock when the walk began. Clients' writes during the walk have later stamps.
     private var start = Stamp.zero
     /// The differences found so far in strings and small collections.
     private var differences = JoinDifferences()
@@ -136,7 +137,8 @@ public final class JoinWalk {
         collection.noteAbsent(entry, place, document.head.context)
     }
 
-    /// Returns the position at which to resume.
+    /// Compares up to `cellsMax` of the state's cells, from `start` on, with the local ones, and notes or stages those
+    /// that differ. Returns the position at which to resume.
     private func look(
         from start: StatePlace, _ cellsMax: Int, _ context: UnsafeMutablePointer<ExecutionContext>
     ) -> StatePlace {
@@ -185,7 +187,8 @@ public final class JoinWalk {
             && plain.stamp > max(own.stamp, known.settleCut, slice.context.settleCut)
     }
 
-    /// Nil for a string, for lifetime marks, and for a collection that is small on both sides.
+    /// The walk's findings for the large collection that contains this cell, created on first use. Nil for a string, a
+    /// quota, lifetime marks, and a collection that is small on both sides.
     private func collection(of place: CellPlace) -> JoinedCollection? {
         guard place.isInCollection, place.part == .element, !place.type.rules.limitsWrites else { return nil }
         if let recent, recent.key.withPlace({ $0.isOfOneValue(with: place) }) { return recent.collection }
@@ -205,7 +208,8 @@ public final class JoinWalk {
         collections.values.reduce(differences.count) { $0 + ($1.isReplaceable ? 0 : $1.differences.count) }
     }
 
-    /// As `Partition.joinState`.
+    /// Completes the join; `limit` and the result are as in `Partition.joinState`. Falls back to that full join if the
+    /// walk is unfinished, or anything but local client writes has changed the partition meanwhile.
     public func finish(limit: Stamp, _ context: UnsafeMutablePointer<ExecutionContext>) -> StateJoinOutcome {
         guard isValid else {
             differences = JoinDifferences()
@@ -245,7 +249,7 @@ public final class JoinWalk {
         for differences in left { joiner.joinAbsent(differences.absent) }
     }
 
-    /// Call exactly once, whatever the outcome of the join.
+    /// Frees the staged collections. Call exactly once, whatever the outcome of the join.
     public func discard() {
         for (_, collection) in collections.sorted(by: { $0.key < $1.key }) { collection.staged.discard() }
     }

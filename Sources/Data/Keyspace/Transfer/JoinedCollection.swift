@@ -45,7 +45,7 @@ final class JoinedCollection {
     private let version: Version
     let staged: StagedCollection
     private(set) var differences = JoinDifferences()
-    /// Local cells that the join removes or replaces entirely.
+    /// The number of local cells that the join removes or replaces entirely.
     private var droppedCount = 0
     private var latestStaged = VersionVector()
     private var earliestStaged = Stamp.distantFuture
@@ -68,7 +68,8 @@ final class JoinedCollection {
         if entry.isSeen(by: sender) { droppedCount += 1 }
     }
 
-    /// Returns whether the cell was staged.
+    /// Stages the sender's cell. `replaces` says that it supersedes an existing local cell. Returns false if a cell of
+    /// that name is already staged.
     func stage(
         _ plain: PlainEntry, at place: StatePlace, replaces: Bool, _ context: UnsafeMutablePointer<ExecutionContext>
     ) -> Bool {

@@ -18,8 +18,8 @@ public struct KeyCopy: Sendable {
     public enum Kind: UInt8, Sendable {
         /// Replaces the key.
         case whole
-        /// A further slice of a collection, or its changed elements. Both need the collection that earlier copies
-        /// built.
+        /// `furtherSlice` is a further slice of a collection, and `changes` has its changed elements. Both need the
+        /// collection that earlier copies built.
         case furtherSlice, changes
     }
 
@@ -57,7 +57,8 @@ public struct KeyCopy: Sendable {
             return
         }
         if position != nil { kind = .furtherSlice }
-        // Further slices need a collection that exists.
+        // A document exists only with its root cell, and further slices need an existing collection, so the first slice
+        // includes the root.
         if position == nil, type.hasRootCell { elements = [Cell(named: ValueType.rootCellName.array, in: collection)] }
         repeat {
             var names: [[UInt8]] = []
@@ -76,7 +77,8 @@ public struct KeyCopy: Sendable {
         elements = names.map { Cell(named: $0, in: collection) }
     }
 
-    /// Returns false if the collection is missing, as after it has expired here. It then has to be copied again.
+    /// Applies the copy to `target`. Returns false if the copy is partial and the collection is missing, as after it
+    /// has expired here; the key must then be copied again.
     public func write(to target: KeyHandle) -> Bool {
         let deadline = key.deadline(at: target)
         if type == .string || (deadline ?? .max) <= target.nowMilliseconds {
@@ -158,7 +160,8 @@ extension KeyCopy.Cell {
         value != nil && (deadline(at: target) ?? .max) > target.nowMilliseconds
     }
 
-    /// Returns false, and writes nothing, if it is absent or has expired.
+    /// Sets `target` to this cell's value and deadline. Returns false, and writes nothing, if the cell is absent or has
+    /// expired.
     fileprivate func set(_ target: KeyHandle) -> Bool {
         guard let value, isLive(at: target) else { return false }
         value.withView { target.set(.bytes($0), deadline: deadline(at: target).map { .at(milliseconds: $0) } ?? .none) }

@@ -55,7 +55,8 @@ public struct KeyStates {
         }
     }
 
-    /// Stores the states that win, and writes these to `adopted` in the same form. `limit`: as in `Partition.joinState`.
+    /// Stores the states that win, and writes these to `adopted` in the same form. `limit` is as in
+    /// `Partition.joinState`. `winsTie` says whether the peer's state wins when both have the same last record.
     public func adopt(
         in partition: UnsafeMutablePointer<Partition>, limit: Stamp = .distantFuture, adopted: inout ByteBuffer,
         _ context: UnsafeMutablePointer<ExecutionContext>,

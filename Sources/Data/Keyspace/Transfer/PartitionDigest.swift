@@ -50,7 +50,8 @@ struct DigestCache {
 }
 
 extension Partition {
-    /// Corrupts a key's visible value without changing the version vector, for tests of anti-entropy.
+    /// Corrupts a key's visible value without changing the version vector, for tests of anti-entropy. Returns false if
+    /// the key has no visible value.
     public mutating func corrupt(database: Int, key: ByteView, _ context: inout ExecutionContext) -> Bool {
         var isDone = false
         var place = CellPlace(database: database, key: key)

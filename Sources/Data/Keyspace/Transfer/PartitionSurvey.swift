@@ -23,7 +23,7 @@ public struct PartitionSurvey {
     public private(set) var finalVersions: VersionVector?
     public private(set) var keys: [KeyDigest] = []
     public private(set) var ranges: [UInt32] = []
-    /// As `KeyStates.write` writes them.
+    /// The states of the cells in the wanted ranges, in the format of `KeyStates.write`.
     public private(set) var states: [UInt8] = []
     /// The work so far, in steps. A bucket, a cell, and each 256 bytes of a large value count as one step.
     public private(set) var stepCount = 0

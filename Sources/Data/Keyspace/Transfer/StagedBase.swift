@@ -29,10 +29,11 @@ public final class StagedBase {
         context.deinitialize(count: 1).deallocate()
     }
 
-    /// Nil once the state has turned out not to load in pieces.
+    /// The memory of the staged data; nil once the state has turned out not to load in pieces, and after the
+    /// installation.
     public var usedBytes: Int? { loader == nil ? nil : staged.pointee.usedBytes }
 
-    /// Needs no lock.
+    /// Loads the next piece of the state into the staged partition. Needs no lock.
     public func load(_ piece: ByteView, _ joining: borrowing ExecutionContext) {
         context.pointee.nowMilliseconds = joining.nowMilliseconds
         context.pointee.access = joining.access
@@ -41,7 +42,8 @@ public final class StagedBase {
         if staged.pointee.usedBytes > workLimit(16 << 20, small: 16 << 10) { loader?.closeCollections() }
     }
 
-    /// As `Partition.joinState`, with the partition locked. Nil if the caller has to call that instead.
+    /// Installs the staged base in the partition, which must be locked; `limit` and the result are as in
+    /// `Partition.joinState`. Nil if the base cannot be used, and the caller must call `joinState` instead.
     public func install(
         in partition: UnsafeMutablePointer<Partition>, limit: Stamp, _ joining: UnsafeMutablePointer<ExecutionContext>
     ) -> StateJoinOutcome? {
@@ -61,7 +63,8 @@ public final class StagedBase {
 }
 
 extension Partition {
-    /// A state joins into such a partition exactly as into a new one.
+    /// Whether the partition is filling, and has no data, causal state or waiting or tracking clients. A state then
+    /// joins into it exactly as into a new one.
     fileprivate var awaitsBase: Bool {
         guard phase == .filling, !isStandalone, keyCount == 0, !hasWaiters, !hasTrackers else { return false }
         let known = causal.stateContext

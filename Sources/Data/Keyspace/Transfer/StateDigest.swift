@@ -50,14 +50,14 @@ public struct StateDigest: Equatable, Sendable {
         return totals
     }
 
-    /// `key` is the cluster's: `Fingerprint.key(named:)` of its name.
+    /// `key` is the cluster's fingerprint key: `Fingerprint.key(named:)` of the cluster's name.
     public init(beforeMilliseconds: Int64, key: (UInt64, UInt64)) {
         self.beforeMilliseconds = beforeMilliseconds
         key0 = key.0
         key1 = key.1
     }
 
-    /// As A2.DIGEST prints it.
+    /// The sum in hexadecimal, as A2.DIGEST prints it.
     public var text: String { Fingerprint.hexadecimal(sum) }
 
     /// Adds a whole state. After a failure the digest is invalid.

@@ -48,7 +48,7 @@ public struct StateExport: Sendable {
 
         private static var recordsMax: Int { 256 }
 
-        /// Returns whether values have to be fetched.
+        /// Lists the cold values of the next deferred keys in `wanted`. Returns whether any have to be fetched.
         mutating func listUpcoming(in partition: UnsafeMutablePointer<Partition>) -> Bool {
             var request = ColdRequest(bytesMax: 4 << 20)
             for key in deferred.upcoming(in: partition).prefix(Self.recordsMax) where !request.isFull {
@@ -94,7 +94,8 @@ public struct StateExport: Sendable {
         return lowest
     }
 
-    /// Writes the keys of the next buckets, stopping after `bytesWanted`. Returns whether the state is complete.
+    /// Writes the keys of the next buckets, stopping after about `bucketsMax` buckets or `bytesWanted` bytes, or when
+    /// cold values must be fetched first. Returns whether the state is complete.
     public mutating func writeSlice(
         _ partition: UnsafeMutablePointer<Partition>, bucketsMax: Int, bytesWanted: Int = .max,
         into out: inout ByteBuffer
@@ -148,10 +149,11 @@ public struct StateExport: Sendable {
         readAhead?.fetch = store.fetch(wanted)
     }
 
-    /// The cold values of the next slice, for a caller that fetches them itself.
+    /// Takes the request for the next slice's cold values, for a caller that fetches them itself. Nil if none are
+    /// needed.
     public mutating func takeWantedValues() -> ColdRequest? { readAhead?.wanted.take()?.request }
 
-    /// A string that the receiver has needs only its name.
+    /// Whether a cold value must be read from the tier. For a string that the receiver already has, the name is enough.
     private func needsValue(of stub: Entry, _ partition: UnsafeMutablePointer<Partition>) -> Bool {
         stub.kind == .collection || stub.stamp > since || partition.pointee.resurrectedKeys.mayContain(stub.stamp)
     }

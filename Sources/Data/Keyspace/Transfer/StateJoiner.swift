@@ -10,21 +10,21 @@ struct StateJoiner {
     private(set) var keysChanged = 0
     /// The highest settle cut of the slices joined so far. Their cells may have been settled up to it.
     private(set) var settledUpTo = Stamp.zero
-    /// The lowest stamp of a key that stays unchanged although the sender's differs. The sender may have removed writes
-    /// that never arrived here, and the key shows no trace of that.
+    /// The lowest stamp among the local keys that the join left unchanged, although they differ from the sender's. The
+    /// sender may have removed writes that never arrived here, and the key shows no trace of that.
     var keptFrom = Stamp.distantFuture
     /// Per replica, the latest write in the sender's keys beyond its head's version vector.
     private(set) var seenAhead = VersionVector()
-    /// The sender's cuts also hold here after the join.
+    /// Whether this partition may adopt the sender's stable cut and settle cut after the join.
     private(set) var raisesCut = false
 
-    /// Salted hashes of the sender's names; not kept if the partition was empty. Looked up, never iterated.
+    /// Salted hashes of the names of the sender's cells; filled only if `keepsNames`. Looked up, never iterated.
     private var names: Set<UInt64> = []
     private let keepsNames: Bool
     var partition: UnsafeMutablePointer<Partition>
     var context: UnsafeMutablePointer<ExecutionContext>
     private let faults: Faults
-    /// Neither side has pending removes.
+    /// This partition had no deferred removals and no pending clears before the join, so the fast path may apply.
     private let isUnhindered: Bool
 
     /// Joins a state as one step, with the partition locked throughout. `joinCells` is called unless the state is refused or
@@ -81,8 +81,8 @@ struct StateJoiner {
         raisesCut = mayRaiseCut(to: head, known)
     }
 
-    /// Whether the sender's cuts also hold here after the join. They do not if a replica unknown to the sender has
-    /// writes up to them, here or possibly in flight.
+    /// Whether this partition may adopt the sender's cuts after the join. It may not if a replica unknown to the sender
+    /// has writes at or before the sender's stable cut, either here or possibly in flight.
     private func mayRaiseCut(to head: StateHead, _ known: StateContext) -> Bool {
         let unknownReplicas = known.versions.stamps.filter { !head.context.knows($0.replica) }
         if unknownReplicas.isEmpty { return true }
@@ -155,7 +155,7 @@ struct StateJoiner {
         partition.pointee.ownedBytes += grownBytes
     }
 
-    /// Returns the rule for the slice's cells.
+    /// Starts joining a slice, and returns the merge rule for its cells.
     mutating func begin(_ slice: StateSlice) -> StateJoin {
         settledUpTo = max(settledUpTo, slice.context.settleCut)
         return rule(slice.context)
@@ -209,7 +209,8 @@ struct StateJoiner {
         return true
     }
 
-    /// The fast path for nearly all keys: a plain key that is absent or identical here.
+    /// The fast path for nearly all keys: a plain key that is absent or identical here. Returns false if the general
+    /// join is needed.
     @inline(__always)
     private mutating func joinsOnFastPath(_ entry: PlainEntry, _ handle: KeyHandle, _ rule: StateJoin) -> Bool {
         if let position = handle.slotOrStub {
@@ -239,7 +240,7 @@ struct StateJoiner {
     private mutating func joinsAbsent(_ entry: PlainEntry, _ rule: StateJoin, insert: () -> Bool) -> Bool {
         if !rule.isDominated {
             guard isUnhindered else { return false }
-            // Seen but absent, so it was removed here.
+            // This node has seen the write but lacks the cell, so the cell was removed here.
             if known.covers(entry.stamp) { return true }
         }
         guard insert() else { return false }

@@ -10,7 +10,7 @@ public struct StateLoader {
     private var head: [UInt8] = []
     /// Nil before the first piece, and if the sender had applied no write when it began the state.
     private(set) var joiner: StateJoiner?
-    /// As in `StateDocument`, for the pieces so far.
+    /// The bounds `latestWrite` and `latestStamp` of `StateDocument`, over the pieces loaded so far.
     private(set) var latestWrite = Stamp.zero
     private(set) var latestStamp = Stamp.zero
     private(set) var hasEnd = false
@@ -27,7 +27,7 @@ public struct StateLoader {
     /// Whether the last byte is the tag that ends a slice. A piece that is cut within a slice can pass by chance.
     public static func endsWithSlice(_ piece: ByteView) -> Bool { piece.raw.last == StateExport.Tag.endOfSlice }
 
-    /// The first piece begins with the head.
+    /// Validates one piece and joins its slices into the partition. The first piece must begin with the state's head.
     public mutating func load(_ piece: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(StateFailure)
     {
         var slices = piece
@@ -62,7 +62,8 @@ public struct StateLoader {
         for slice in document.slices { joiner?.join(slice) }
     }
 
-    /// Call between two pieces, before keys of the partition are spilled.
+    /// Updates the entries of the collections loaded so far, and closes the small ones. Call between two pieces, before
+    /// keys of the partition are spilled.
     public func closeCollections() { partition.pointee.settleTouched(latestWrite) }
 
     public mutating func finish(_ context: UnsafeMutablePointer<ExecutionContext>) throws(StateFailure) {

@@ -38,7 +38,7 @@ public struct PlainEntry {
     public var place = CellPlace(database: 0, key: .empty)
     public var stamp = Stamp.zero
     public var deadline: Int64?
-    /// Empty where it is a number.
+    /// Empty if `integer` holds the value.
     public var value = ByteView.empty
     public var integer: Int64?
     /// Has the raw encoding, as after SETRANGE, even if its bytes form a number.
@@ -118,7 +118,8 @@ struct StateDocument {
 }
 
 extension ByteView {
-    /// The size of this state without the names of the cells that its receiver has already.
+    /// The size of this encoded state, not counting the name hashes that stand for cells which the receiver already
+    /// has.
     public var newStateBytes: Int {
         var nameCount = 0
         _ = try? StateDocument(self, databases: Limits.storedDatabases) { if case .name = $0 { nameCount += 1 } }

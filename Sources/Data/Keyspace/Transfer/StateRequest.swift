@@ -58,7 +58,7 @@ extension ByteBuffer {
 }
 
 extension ByteReader {
-    /// Ascending by replica, one stamp each; anything else fails.
+    /// Reads a version vector. The reader fails unless the stamps ascend by replica, with one stamp for each.
     public mutating func versions() -> VersionVector {
         let count = count()
         guard count <= Replica.countMax, count <= remaining / 8 else {

@@ -32,7 +32,7 @@ final class WrittenKeys {
         self.invalidations = invalidations
     }
 
-    /// Returns false if the keys cannot be listed.
+    /// Notes the keys of a frame's records. Returns false if there are too many, or if a record names no single key.
     @inline(never)
     fileprivate func note(_ records: ByteView) -> Bool {
         var reader = ByteReader(records)
@@ -52,7 +52,7 @@ final class WrittenKeys {
 }
 
 extension Partition {
-    /// Returns the version vector after which all writes are noted.
+    /// Starts collecting the hashes of written keys. Returns the current version vector; later writes are collected.
     public mutating func startNotingWrites(_ buckets: KeyBuckets) -> VersionVector {
         writtenKeys = WrittenKeys(buckets, invalidations: digestCache.invalidations)
         return versions
@@ -60,7 +60,8 @@ extension Partition {
 
     public mutating func stopNotingWrites() { writtenKeys = nil }
 
-    /// Nil after a change that names no keys, such as a flush or a state transfer.
+    /// The hashes of the keys written since `startNotingWrites`. Nil if none are being collected, if there were too
+    /// many, or after a change that names no keys, such as a flush or a state transfer.
     public var writtenKeyHashes: Set<UInt64>? {
         writtenKeys?.invalidations == digestCache.invalidations ? writtenKeys?.hashes : nil
     }

@@ -1,8 +1,9 @@
-/// The files with the writes that a node skips and the keys that it drops. `Quarantine` knows their contents.
+/// The quarantine files, which hold the writes that a node skips and the keys that it drops. `Quarantine` defines their
+/// format.
 import A2Base
 
 extension DataDirectory {
-    /// Empty for most nodes.
+    /// The contents of the quarantine file; empty if there is no such file, as on most nodes.
     public func readQuarantine() throws(StorageError) -> [UInt8] { try read(FileNames.quarantine) ?? [] }
 
     public func writeQuarantine(_ text: [UInt8]) throws(StorageError) { try write(text, to: FileNames.quarantine) }
@@ -11,7 +12,7 @@ extension DataDirectory {
         try read(Self.fileName(of: skipped))
     }
 
-    /// Nil removes the file.
+    /// Saves the records of a skipped write in a file of their own. Nil removes the file.
     public func writeRecords(_ records: [UInt8]?, of skipped: Culprit) throws(StorageError) {
         if let records { return try write(records, to: Self.fileName(of: skipped)) }
         try disk.remove(FileNames.join(path, Self.fileName(of: skipped)))

@@ -13,7 +13,8 @@ extension DataDirectory {
     private static let stateFiles = [FileNames.manifest, FileNames.quarantine, BackupState.fileName]
     private static let stateFolders = [FileNames.log, FileNames.snapshot, StrongPaths.rootName]
 
-    /// Also creates the directory. `write` gets a new directory, and has to create its identity last.
+    /// Replaces the state in the directory `path`, creating the directory if needed. `write` fills a new, empty data
+    /// directory, and must create the identity file last, because that marks the state as complete.
     public static func replaceState(
         in path: String, on disk: any Disk, processIdentifier: Int, write: (borrowing DataDirectory) throws -> Void
     ) throws {
@@ -117,7 +118,7 @@ extension DataDirectory {
         try disk.syncDirectory(target)
     }
 
-    /// Removes those that exist, with all their contents. A link is removed, not followed.
+    /// Removes the named files and folders that exist, with all their contents. A link is removed, not followed.
     private static func remove(_ names: [String], in folder: String, on disk: any Disk) throws(StorageError) {
         for name in names {
             let path = FileNames.join(folder, name)

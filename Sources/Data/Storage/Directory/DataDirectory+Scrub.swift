@@ -5,7 +5,7 @@ extension DataDirectory {
     private static var sliceBytes: Int { 1 << 20 }
 
     /// Throws at the first damage in the manifest, its newest `snapshotCount` snapshots, or their log up to `durable`.
-    /// No snapshot may be added or removed meanwhile. `goesOn` is asked after each slice.
+    /// No snapshot may be added or removed meanwhile. `goesOn` is called after each slice; false ends the scrub early.
     public borrowing func scrub(snapshotCount: Int, durable: UInt64, goesOn: () -> Bool) throws(StorageError) {
         guard try readBack(manifestPath, goesOn) else { return }
         let manifest = try Manifest.read(from: self)

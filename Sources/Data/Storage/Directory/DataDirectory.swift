@@ -37,7 +37,8 @@ public struct DataDirectory: ~Copyable {
     var identityPath: String { FileNames.join(path, FileNames.identity) }
     var manifestPath: String { FileNames.join(path, FileNames.manifest) }
 
-    /// A new directory may already contain `logFileName`, because the process opens its log first.
+    /// Opens the directory for `use`. A new directory may already contain `logFileName`, the file of the process's
+    /// messages, because the process opens that first.
     public init(_ path: String, on disk: any Disk, for use: Use, logFileName: String? = nil) throws(StorageError) {
         var isNew = false
         var lock: DiskFile?
@@ -82,7 +83,8 @@ public struct DataDirectory: ~Copyable {
         do throws(StorageError) {
             try disk.makeDirectory(path, permissions: FileNames.directoryPermissions)
         } catch {
-            // The missing parent of an absolute path may be a volume that is not mounted.
+            // Create missing parents only for a relative path. The missing parent of an absolute path may be a volume
+            // that is not mounted.
             let parent = FileNames.parent(of: path)
             if error.errno == StorageError.noEntry, !path.hasPrefix("/"), parent != "." {
                 try makeDirectory(parent, on: disk)
@@ -146,7 +148,8 @@ public struct DataDirectory: ~Copyable {
             }
             try disk.truncate(file, to: 0, path: lockPath)
             try Array("\(processIdentifier)\n".utf8).withView { (text) throws(StorageError) in
-                // The process id is only used in an error message, and a node must be able to start on a full disk.
+                // Ignore a full disk: the process id is only used in an error message, and the node must still be able
+                // to start.
                 do throws(StorageError) { try disk.writeAll(text, to: file, at: 0, path: lockPath) } catch {
                     if !error.isFull { throw error }
                 }

@@ -39,7 +39,7 @@ public protocol Disk {
 
     func open(_ path: String, for opening: DiskOpening, permissions: UInt32) throws(StorageError) -> DiskFile
     func close(_ file: DiskFile)
-    /// Both also apply to directories. One that is removed must be empty.
+    /// `rename` and `remove` also apply to directories. A directory must be empty to be removed.
     func rename(_ old: String, to new: String) throws(StorageError)
     func remove(_ path: String) throws(StorageError)
 
@@ -113,7 +113,8 @@ extension Disk {
         try syncDirectory(directory)
     }
 
-    /// The same without the sync of the directory. `contents` gets the new file's `home`.
+    /// Replaces a file atomically, but does not sync its directory. `contents` receives the new file's identifier (see
+    /// `home`) and returns the bytes to write.
     func replace(_ path: String, with contents: (UInt64) -> ByteView) throws(StorageError) {
         let beside = path + FileNames.besideSuffix
         let file = try open(beside, for: .writingOrCreating, permissions: FileNames.filePermissions)
@@ -174,7 +175,8 @@ public final class FileContents: @unchecked Sendable {
         isMapped = false
     }
 
-    /// Readers call this as they advance. Otherwise a node that loads its files would hold all of them beside its data.
+    /// Counts bytes that were read, and releases the mapped pages after every 8 MB. Otherwise a node that loads its
+    /// files would keep all of them resident beside its data.
     func noteRead(byteCount: Int) {
         if residentBytes.add(byteCount, ordering: .relaxed).newValue > Self.residentBytesMax { releasePages() }
     }

@@ -6,7 +6,8 @@ enum FileNames {
     static let quarantine = "quarantine"
     static let log = "log"
     static let snapshot = "snapshot"
-    /// The folder with the new state during a replacement, before and after the old state is removed.
+    /// The two names of the folder with the new state during a replacement: `restoring` until the old state has been
+    /// removed, and `restored` afterwards.
     static let restoring = "a2-restore.writing"
     static let restored = "a2-restore.moving"
     /// The preallocated segment. It gets its number when the log reaches it.

@@ -27,7 +27,7 @@ public struct Identity: Equatable, Sendable {
 
     public var owner: LogOwner
     public var clusterName: String
-    /// Stamps up to this time may have been issued.
+    /// The clock lease: this node may have issued stamps up to this time, but none later.
     public var leaseUnixMilliseconds: UInt64 = 0
     public var ending = Ending.mayHaveLost
     /// The log is on disk up to here.
@@ -112,7 +112,8 @@ public struct IdentityFile: ~Copyable {
     /// Identifies the file on disk, so that a copy can be detected. 0 if unknown.
     public var home: UInt64 { disk.home(file) }
 
-    /// Whether `new` can be written in place. Leaves its copy in `scratch`.
+    /// Whether `new` can be written in place, without replacing the file. Also leaves the encoding of `new` in
+    /// `scratch`.
     public mutating func hasRoom(for new: Identity) -> Bool {
         scratch.removeAll()
         IdentityFormat.encodeCopy(new, sequence: sequence + 1, to: &scratch)
@@ -127,7 +128,8 @@ public struct IdentityFile: ~Copyable {
             let spare = try? disk.open(beside, for: .writingOrCreating, permissions: FileNames.filePermissions)
         else { return }
         defer { disk.close(spare) }
-        // A payload that has just outgrown its copy gets a little more than twice the capacity.
+        // Reserve two copies of four times the current capacity: a payload that has just outgrown its copy gets a
+        // little more than twice the capacity.
         let length = IdentityFormat.headerBytes + 2 * (4 * capacity)
         isSpaceReserved = (try? disk.allocate(spare, length: length, path: beside)) != nil
     }
@@ -157,7 +159,7 @@ public struct IdentityFile: ~Copyable {
         identity = new
     }
 
-    /// Updates only the lease and the log's durable position.
+    /// Writes a new lease and the log's durable position. Also resets `ending` to `mayHaveLost`.
     public mutating func renew(leaseUnixMilliseconds: UInt64, logPosition: UInt64) throws(StorageError) {
         var new = identity
         new.leaseUnixMilliseconds = leaseUnixMilliseconds
@@ -274,7 +276,7 @@ enum IdentityFormat {
                 .damaged, path, at: headerBytes, "neither of its two copies can be read", advice: Advice.wholeDirectory)
         }
         newest.identity.formatLevel = level
-        // A crash can tear the annex of a copy whose payload is whole.
+        // Fall back to the other copy's runs, because a crash can tear the annex of a copy whose payload is whole.
         if newest.identity.runs.isEmpty {
             newest.identity.runs = [first, second].compactMap { $0?.identity.runs }.first { !$0.isEmpty } ?? []
         }

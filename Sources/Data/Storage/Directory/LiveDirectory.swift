@@ -22,7 +22,7 @@ public struct LiveDirectory {
         var segment: UInt64
         var offset = 0
         var snapshots: Set<String> = []
-        /// Of a keyspace: the snapshots from which its history can start, the oldest first.
+        /// For a strong keyspace: the numbers of the snapshots from which its history can start, the oldest first.
         var snapshotNumbers: [UInt64] = []
         var checkpoint: [UInt8] = []
     }
@@ -38,7 +38,8 @@ public struct LiveDirectory {
     public private(set) var listedKeyspaces: [KeyspaceID] = []
     /// The keyspaces that are new in the last listing, and whose history no longer reaches back to their beginning.
     public private(set) var shortenedKeyspaces: [KeyspaceID] = []
-    /// The keyspaces that have a retired folder, from which nothing more is needed after the last listing.
+    /// The removed keyspaces that had a retired folder at the last listing. Later listings need nothing from those
+    /// folders.
     public private(set) var retiredKeyspaces: [KeyspaceID] = []
     /// The keyspaces whose files are read from a retired folder.
     private var relocated: Set<KeyspaceID> = []
@@ -92,7 +93,7 @@ public struct LiveDirectory {
 
     /// The data added since the previous call. Fails with `missing` if some of it has been deleted.
     public mutating func listChanges() throws(StorageError) -> [File] {
-        // A folder may be retired while it is listed.
+        // Retry once, with unchanged cursors, because a keyspace's folder may be retired (renamed) while it is listed.
         var attempt = self
         if let files = try? attempt.listAll() {
             self = attempt
@@ -122,7 +123,7 @@ public struct LiveDirectory {
                 if !hasLog, hasSegments(paths.retired) {
                     relocated.insert(keyspace)
                 } else {
-                    // The retired folder has been emptied, or a new copy has taken its names.
+                    // The retired folder has been emptied, or the keyspace has a new log that uses the same file names.
                     guard isFirst else { throw loss }
                     reachesBack = false
                 }
@@ -250,7 +251,8 @@ public struct LiveDirectory {
         return files
     }
 
-    /// A segment is preallocated, and its last batch may be half written, so only the checksums show where it ends.
+    /// The file offset after the last intact batch. A segment is preallocated, and its last batch may be half written,
+    /// so only the checksums show where it ends.
     private func endOfBatches(in path: String, from start: Int) throws(StorageError) -> Int {
         let crc = try header(of: path).crc
         var end = max(start, LogSegmentHeader.byteCount)
@@ -272,7 +274,8 @@ public struct LiveDirectory {
         }
     }
 
-    /// A batch is as large as its largest write, so it is read in pieces. Nil if the file ends first.
+    /// The checksum of a batch's content; nil if the file ends first. A batch can be very large, so it is read in
+    /// pieces.
     private func contentChecksum(ofBatchAt offset: Int, _ header: LogBatchHeader, in path: String)
         throws(StorageError) -> UInt32?
     {
@@ -308,7 +311,8 @@ public struct LiveDirectory {
         return File(path: path, range: contents.indices, contents: contents)
     }
 
-    /// A listing has only one copy of a `MirroredFile`, so that must be an intact one.
+    /// Reads an intact copy of a `MirroredFile`, and throws if there is none. A listing includes only one of its two
+    /// copies.
     private func mirrored(_ path: String) throws(StorageError) -> File {
         func isIntact(_ file: File) -> Bool { (file.contents ?? []).withView(MirroredFile.hasRightChecksum) }
         let first = try whole(path)
@@ -340,7 +344,7 @@ public struct DirectoryCopy {
     private let prepare: (String) -> Void
     private let disk = SystemDisk()
 
-    /// `prepare` gets the path of each file before that is created.
+    /// Creates the directory. `prepare` is called with the path of each file before the file is created.
     public init(at path: String, prepare: @escaping (String) -> Void) throws(StorageError) {
         self.path = path
         self.prepare = prepare

@@ -7,7 +7,7 @@ import A2Base
 
 public struct SnapshotFacts: Equatable, Sendable {
     public var number: UInt64
-    /// The log positions at which the snapshot began, which is where replay starts, and at which it ended.
+    /// The log positions at which the snapshot began (`start`) and ended (`end`). Replay begins at `start`.
     public var start: UInt64
     public var end: UInt64
     /// When the snapshot ended. It holds no later write.
@@ -51,16 +51,17 @@ public struct Manifest: Equatable, Sendable {
     /// node.
     public var logNeededFrom: UInt64 { beganEmptyUnixMilliseconds == nil ? snapshots.first?.start ?? 0 : 0 }
 
-    /// Where the log of the newest `count` snapshots begins. Only an undo reads what is older.
+    /// The log position at which the oldest of the newest `count` snapshots began; 0 if there is no snapshot. Only an
+    /// undo reads the log before it.
     public func logStart(ofNewest count: Int) -> UInt64 { snapshots.suffix(count).first?.start ?? 0 }
 
-    /// An undo can restore any time after this one.
+    /// An undo can restore any time after this one. Nil if there is neither a snapshot nor a log from an empty start.
     public var undoReachUnixMilliseconds: Int64? {
         beganEmptyUnixMilliseconds ?? snapshots.first?.createdUnixMilliseconds
     }
 
-    /// The manifest without its oldest replay start. Nil if that is one of the newest `count` snapshots, or if an undo
-    /// needs it to reach back to the given time.
+    /// The manifest without its oldest starting point for a replay: the empty state, or else the oldest snapshot. Nil
+    /// if that is one of the newest `count` snapshots, or if an undo needs it to reach back to `unixMilliseconds`.
     public func withoutOldest(keeping count: Int, reaching unixMilliseconds: Int64) -> Manifest? {
         var shorter = self
         if shorter.beganEmptyUnixMilliseconds.take() == nil {

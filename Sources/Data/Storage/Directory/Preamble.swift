@@ -44,7 +44,8 @@ enum Preamble {
         return level
     }
 
-    /// `what` is a noun with its article: "a log segment".
+    /// Throws unless `bytes` begins with a preamble of this type and version. `what` names the type in error messages,
+    /// as a noun with its article: "a log segment".
     static func check(
         _ bytes: ByteView, _ magic: StaticString, version: UInt32, what: StaticString, path: String, advice: [String]
     ) throws(StorageError) {

@@ -1,4 +1,4 @@
-/// An I/O failure or corruption. It is the module's only error type, and names the file, the offset if known, and what
+/// An I/O failure or corruption. It is the module's main error type, and names the file, the offset if known, and what
 /// the operator can do.
 import A2OS
 
@@ -37,7 +37,8 @@ public struct StorageError: Error, Equatable, Sendable {
         self.advice = advice
     }
 
-    /// `operation` follows "cannot": "open", "allocate 4096 bytes for". Public for test disks.
+    /// The error for a failed system call. In the message, `operation` follows "cannot": "open", "allocate 4096 bytes
+    /// for". Public for test disks.
     public static func system(_ operation: String, _ path: String, errno: Int32) -> StorageError {
         StorageError(.system(errno: errno), path, "cannot \(operation) \(path): \(RawFile.reason(errno))")
     }
@@ -61,13 +62,13 @@ public struct StorageError: Error, Equatable, Sendable {
     /// The limit of open files is reached, so a file was not opened. That says nothing about the disk.
     public var lacksDescriptor: Bool { errno.map { SystemError(operation: "", errno: $0).lacksDescriptor } ?? false }
 
-    /// Whether the log can repeat the call once there is space or a descriptor.
+    /// Whether the call failed only for lack of disk space or file descriptors, so that the log can repeat it later.
     public var isShortage: Bool { isFull || lacksDescriptor }
 
     /// Whether what is on disk is at fault, rather than the system or the caller.
     public var isCorruption: Bool { kind == .damaged || kind == .missing || kind == .foreign }
 
-    /// For a file that a running node has written: it is corrupt or gone, or the device cannot read it.
+    /// Whether a file that this node has written is corrupt or gone, or the device cannot read it.
     public var isUnreadable: Bool { isCorruption || errno == Self.noEntry || errno == Self.inputOutput }
 
     /// The description without the advice, for damage that the node repairs by itself.

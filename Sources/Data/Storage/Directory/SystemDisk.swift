@@ -19,7 +19,8 @@ public struct SystemDisk: Disk, Sendable {
 
     public init() {}
 
-    /// For the main log, which must be able to begin a segment that it has allocated.
+    /// A disk that keeps `directory` open, so that it can be synced even at the limit of open files. The main log needs
+    /// that to begin a segment that it has already allocated.
     public init(keepingOpen directory: String) throws(StorageError) {
         do { descriptors = .keeps(try OpenDirectory(directory)) } catch {
             throw StorageError.system("open", directory, errno: error.errno)
@@ -71,7 +72,8 @@ public struct SystemDisk: Disk, Sendable {
     }
 
     public func close(_ file: DiskFile) {
-        // A child process that is being spawned shares the open file, and would keep its lock for a moment.
+        // Unlock explicitly: a child process that is being spawned shares the open file, and would keep the lock for a
+        // moment.
         RawFile.unlock(file.number)
         RawFile.close(file.number)
     }
@@ -100,7 +102,7 @@ public struct SystemDisk: Disk, Sendable {
         _ bytes: ByteView, to file: DiskFile, at offset: Int, path: String
     ) throws(StorageError) -> Int {
         let written = try check(RawFile.write(file.number, bytes, at: offset), "write", path)
-        // Linux never does this for a regular file, but a retry loop would not terminate.
+        // Linux never writes 0 bytes to a regular file, but if it did, a retry loop would not terminate.
         if written == 0, bytes.count > 0 { throw StorageError.system("write", path, errno: StorageError.inputOutput) }
         return written
     }
@@ -144,7 +146,8 @@ public struct SystemDisk: Disk, Sendable {
         return FileContents(mapped: base, count: length)
     }
 
-    /// Makes a call that needs a descriptor, and returns its result.
+    /// Makes a call that needs a new descriptor, and returns its result. With the policy `awaits`, the call is repeated
+    /// until a descriptor is free.
     private func withDescriptor(_ call: () -> Int32) -> Int32 {
         while true {
             let result = call()

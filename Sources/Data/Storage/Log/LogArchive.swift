@@ -8,7 +8,7 @@ import A2Base
 public struct LogArchive {
     /// A point from which the log can be replayed.
     public struct Start {
-        /// The state there holds no later write.
+        /// The state at this starting point contains no write after this time.
         public let unixMilliseconds: Int64
         /// The log written during the snapshot, which must be replayed to make it consistent. Empty if there is no
         /// snapshot.
@@ -25,7 +25,7 @@ public struct LogArchive {
         public var snapshotBytes: Int { file?.contents.view.count ?? 0 }
     }
 
-    /// For messages. A temporary copy is named after its origin.
+    /// The directory's path as shown in messages. For a temporary copy, it names the source of the copy.
     public var path: String
     public let identity: Identity
     /// See `DataDirectory.readQuarantine`.
@@ -33,7 +33,8 @@ public struct LogArchive {
     /// Oldest first, like the segments.
     public private(set) var starts: [Start] = []
     public private(set) var segments: [LogSegment] = []
-    /// Read before the segments were opened. Anything unreadable below it is corruption.
+    /// The position up to which the log is known to be durable, read before the segments were opened. Anything
+    /// unreadable below it is corruption.
     private let durablePosition: UInt64
 
     public init(_ path: String, on disk: any Disk) throws(StorageError) {

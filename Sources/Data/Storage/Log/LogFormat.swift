@@ -21,7 +21,7 @@ public struct LogSegmentHeader: Equatable, Sendable {
     public var number: UInt64
     /// The position of the first byte of content in this segment.
     public var position: UInt64
-    /// Where the previous segment ended.
+    /// The log position at which the previous segment ended.
     public var previousEnd: UInt64
     public var owner: LogOwner
 
@@ -106,7 +106,7 @@ public struct LogBatchHeader: Equatable, Sendable {
 
     public var end: UInt64 { position + UInt64(length) }
 
-    /// Overwrites the first bytes of `place`.
+    /// Writes the header over the first `byteCount` bytes at `place`.
     @inline(__always)
     func encode(to place: UnsafeMutablePointer<UInt8>, segmentCRC: UInt32) {
         let raw = UnsafeMutableRawPointer(place)

@@ -52,7 +52,8 @@ public final class LogFrameReader {
         self.position = position
     }
 
-    /// Appends the frames of `origin` until there are enough, but none after `end`, which is a batch boundary.
+    /// Appends the frames written by the replica `origin` until `frames` has `bytesWanted` bytes, `logBytesMax` bytes
+    /// have been scanned, or the log position `end` is reached. `end` must be a batch boundary.
     public func read(
         of origin: Replica, upTo end: UInt64, bytesWanted: Int, into frames: inout ByteBuffer
     ) throws(LogReadFailure) {
@@ -75,7 +76,7 @@ public final class LogFrameReader {
         }
     }
 
-    /// Returns false if the batch's prefix in memory is not enough.
+    /// Appends the batch's frames of `origin`. Returns false if the part of the batch that is in memory is not enough.
     private func take(
         _ batch: LogBatch, _ origin: Replica, into frames: inout ByteBuffer
     ) throws(LogReadFailure) -> Bool {

@@ -44,7 +44,7 @@ public struct LogFiles: Sendable {
         // Read the mark before the segments, so that a running writer cannot move it beyond the data that is read.
         syncedPosition = try SyncMark.read(in: directory.logPath, on: directory.disk)
         let numbers = try Self.numbers(in: directory)
-        // From the newest down to the one that contains `position`; older ones are not examined.
+        // Open segments from the newest down to the one that contains `position`; older ones are not examined.
         var pieces: [Piece] = []
         var index = numbers.count
         var isReached = false
@@ -156,7 +156,8 @@ private struct LogJoining {
         return next
     }
 
-    /// Accepts segments while they are consistent. Returns why the rest is not.
+    /// Adds segments to `kept` while they are consistent. Returns the error that stopped this; nil if the log is
+    /// intact.
     mutating func join(_ directory: String) -> StorageError? {
         var index = 0
         for piece in files.pieces {

@@ -114,20 +114,20 @@ public struct LogSegment: Sendable {
 
 /// The result of scanning one segment.
 public struct LogSegmentScan: Sendable, Equatable {
-    /// The position after the last readable batch, and its file offset.
+    /// The log position after the last readable batch (`end`), and the corresponding file offset (`endOffset`).
     public var end: UInt64
     public var endOffset: Int
     public var batchCount = 0
     public var entryCount = 0
     /// Describes the invalid data at `endOffset`; nil if the segment ends properly.
     public var problem: String?
-    /// From `endOffset` to the last byte that is not zero.
+    /// The number of bytes from `endOffset` up to the last byte that is not zero.
     public var strayBytes = 0
     /// The number of valid batch headers among the stray bytes.
     public var strayHeaders = 0
     /// The highest position that any header, valid or stray, records as durable.
     public var durableSeen: UInt64 = 0
-    /// The highest end of a stray batch.
+    /// The highest log position at which a batch among the stray bytes ends, according to its header.
     public var endSeen: UInt64 = 0
     public var lastUnixMilliseconds: Int64 = 0
 

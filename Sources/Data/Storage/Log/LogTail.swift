@@ -24,7 +24,7 @@ public struct LogTail: ~Copyable {
     public private(set) var position: UInt64 = 0
     private var buffer = ByteBuffer(capacity: 64 << 10)
 
-    /// Starts with the first batch that extends beyond `position`, or with the oldest one.
+    /// Starts with the first batch that extends beyond `position`, or with the oldest batch if the log begins later.
     public init(
         _ directory: borrowing DataDirectory, from position: UInt64 = 0, contentBytesMax: Int = .max
     ) throws(StorageError) {
@@ -48,7 +48,7 @@ public struct LogTail: ~Copyable {
         }
     }
 
-    /// Reads the batch that `next` has just returned again, regardless of the bound on its content.
+    /// Rereads the batch that `next` has just returned, ignoring `contentBytesMax`. Nil if it is no longer readable.
     public mutating func readWhole(_ batch: LogBatch) throws(StorageError) -> LogBatch? {
         guard let file else { return nil }
         let bound = exchange(&contentBytesMax, with: .max)
@@ -68,7 +68,7 @@ public struct LogTail: ~Copyable {
         let contentOffset = offset + LogBatchHeader.byteCount
         guard try header.length <= disk.length(file, path: path) - contentOffset else { return nil }
         buffer.removeAll()
-        // Batches before the wanted position are not read.
+        // The content of batches that end at or before `from` is not read.
         if header.end > from, try !readContent(file, at: contentOffset, header) { return nil }
         let batch = LogBatch(header: header, segment: number, fileOffset: offset, content: buffer.view)
         offset = contentOffset + header.length
@@ -76,7 +76,8 @@ public struct LogTail: ~Copyable {
         return batch
     }
 
-    /// Reads the content, or its prefix, into the buffer, and verifies all of it.
+    /// Reads up to `contentBytesMax` of the content into the buffer. Returns whether the whole content is present and
+    /// matches its checksum.
     private mutating func readContent(
         _ file: DiskFile, at offset: Int, _ header: LogBatchHeader
     ) throws(StorageError) -> Bool {
@@ -99,7 +100,7 @@ public struct LogTail: ~Copyable {
 
     private static var pieceBytes: Int { 1 << 20 }
 
-    /// Opens the segment that `from` falls into, or the first that is there.
+    /// Opens the segment that contains `from`, or else the oldest segment. Returns false if none could be opened.
     private mutating func openFirst() throws(StorageError) -> Bool {
         let numbers = try segmentNumbers()
         for number in numbers.reversed() {
@@ -109,13 +110,15 @@ public struct LogTail: ~Copyable {
         return file != nil
     }
 
-    /// Goes to the next segment if the one being read has ended where that begins.
+    /// Goes to the next segment once the current one has been read to its end. Returns whether there may be more to
+    /// read, in either segment.
     private mutating func moveOn() throws(StorageError) -> Bool {
         guard let next = try segmentNumbers().first(where: { $0 > number }) else { return false }
         guard let header = try LogTail.header(next, in: directory, on: disk) else { return false }
         // Batches may have been written between reading this segment and listing the directory.
         if next == number + 1, header.previousEnd > position, let file, try hasBatch(file) { return true }
-        // A segment is named only once the previous one is complete, so unreadable data there is now corruption.
+        // A segment gets its numbered name only once its predecessor is complete, so unreadable data in the predecessor
+        // is now corruption.
         if next == number + 1, header.previousEnd != position {
             throw StorageError(
                 .damaged, path, at: offset,

@@ -31,7 +31,7 @@ extension LogWriter {
             probe("the next segment finds no space")
             // Release the partial allocation: others may need the space in order to free more.
             if let spare {
-                // A segment that could not grow for a large batch keeps what it had.
+                // If an existing spare could not grow for a large batch, keep it at its former length.
                 if !isNew, (try? disk.truncate(spare.file, to: spare.length, path: path)) != nil {
                     return .delayed(error)
                 }
@@ -43,7 +43,7 @@ extension LogWriter {
         }
     }
 
-    /// Begins the next segment.
+    /// Syncs and truncates the current segment, and begins the next one, with room for a batch of `bytes`.
     public mutating func moveOn(forBatchBytes bytes: Int) throws(StorageError) {
         let length = max(segmentBytes, LogSegmentHeader.byteCount + bytes)
         if case .delayed(let error) = try prepareNext(length: length) { throw error }

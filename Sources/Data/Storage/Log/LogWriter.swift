@@ -31,7 +31,7 @@ public struct LogWriter: ~Copyable {
         var file: DiskFile
         var path: String
         var crc: UInt32
-        /// The offset of the next batch, and the allocated length.
+        /// The file offset of the next batch. `capacity` is the file's allocated length.
         var offset: Int
         var capacity: Int
         /// The file has been written up to this offset, if only with zeros.
@@ -61,9 +61,9 @@ public struct LogWriter: ~Copyable {
     var syncMark: SyncMark?
     /// Where the next batch begins.
     public private(set) var endPosition: UInt64
-    /// Everything before is on disk.
+    /// The log before this position is on disk.
     public private(set) var durablePosition: UInt64
-    /// After a failure, or after `finishCleanly`.
+    /// True after a failure, or after `finishCleanly`. The writer then rejects further writes.
     public private(set) var isStopped = false
     private var scratch = ByteBuffer(capacity: 64 << 10)
 
@@ -179,7 +179,8 @@ public struct LogWriter: ~Copyable {
         do throws(StorageError) {
             try disk.writeZeros(touched - end, to: current.file, at: end, path: current.path)
         } catch {
-            // On a copy-on-write file system the zeros need new blocks, but no reader needs them.
+            // Ignore a full disk: on a copy-on-write file system the zeros need new blocks, but no reader needs the
+            // zeros.
             guard error.isFull else { throw error }
         }
         self.current?.touched = touched

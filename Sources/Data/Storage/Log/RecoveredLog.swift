@@ -3,7 +3,7 @@ import A2Base
 
 public struct RecoveredSegment: Sendable {
     public let segment: LogSegment
-    /// The position after its last batch, and its file offset.
+    /// The log position after the segment's last batch (`end`), and the corresponding file offset (`endOffset`).
     public let end: UInt64
     public let endOffset: Int
 
@@ -27,7 +27,7 @@ public struct RecoveredLog: Sendable {
     public let end: UInt64
     /// Where the next batch will begin: `end`, except after a repair.
     public let next: UInt64
-    /// Everything before was known to be on disk.
+    /// The log before this position was recorded as being on disk.
     public let durable: UInt64
     public let segments: [RecoveredSegment]
     /// The size of the torn tail after `end`. It is cleared when writing begins.
@@ -84,7 +84,7 @@ extension LogWriter {
         if let last = log.segments.last { try writer.reopen(last, log) }
         writer.syncMark = try SyncMark(FileNames.join(path, FileNames.syncMark), on: disk)
         try disk.syncDirectory(path)
-        // The first segment ever, or the first after a repair.
+        // Begin a new segment if the log has none yet, or if a repair has left a gap at its end.
         if log.isEmpty || log.next != log.end {
             if case .delayed(let error) = try writer.prepareNext() { throw error }
             try writer.begin(previousEnd: log.isEmpty ? log.next : log.end)

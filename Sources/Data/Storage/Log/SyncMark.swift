@@ -19,7 +19,7 @@ final class SyncMark {
 
     private static var headBytes: Int { 16 }
 
-    /// 0 if there is no valid mark.
+    /// The log position up to which the mark in `directory` records a sync; 0 if there is no valid mark.
     static func read(in directory: String, on disk: any Disk) throws(StorageError) -> UInt64 {
         try read(FileNames.join(directory, FileNames.syncMark), noteBytes: 0, on: disk)?.position ?? 0
     }
@@ -42,7 +42,7 @@ final class SyncMark {
         return (bytes.view.word64(at: 0).littleEndian, bytes.view.slice(headBytes, noteBytes).array)
     }
 
-    /// The caller syncs the directory.
+    /// Opens the mark's file, or creates it. The caller must sync the directory.
     init(_ path: String, on disk: any Disk) throws(StorageError) {
         let file = try disk.open(path, for: .writingOrCreating, permissions: FileNames.filePermissions)
         self.disk = disk
@@ -53,7 +53,8 @@ final class SyncMark {
 
     deinit { disk.close(file) }
 
-    /// The log must be synced up to `end`. On a full disk the older mark stays.
+    /// Writes `end` and `note` to the mark, without syncing it. The log must already be synced up to `end`. On a full
+    /// disk the older mark stays.
     func advance(to end: UInt64, note: ByteView = .empty) throws(StorageError) {
         bytes.removeAll()
         bytes.append(littleEndian: end)

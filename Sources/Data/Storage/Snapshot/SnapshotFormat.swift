@@ -135,7 +135,7 @@ public struct SnapshotFooter: Equatable, Sendable {
 struct SnapshotBlock: Sendable {
     enum Kind: UInt8, Sendable {
         case piece = 1
-        /// How many pieces the partition has, and how many bytes they are together.
+        /// Ends a partition. Its content is the partition's number of pieces and their total size in bytes.
         case partitionEnd = 2
         case footer = 3
     }

@@ -185,7 +185,7 @@ private struct SnapshotBlockWalk {
         while offset < end {
             let block = try block(at: offset, index: blocks.count, isFooter: false)
             blocks.append(block)
-            // The kernel maps the pages around a head too.
+            // Count the whole block as read, because the kernel also maps the pages around its head.
             contents.noteRead(byteCount: block.length)
             offset += SnapshotBlock.headBytes + block.length
         }

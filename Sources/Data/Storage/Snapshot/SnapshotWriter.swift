@@ -12,7 +12,8 @@ public struct SnapshotEncoder: ~Copyable {
     private var openPieces: [UInt32]
     private var openBytes: [UInt64]
     private var isEnded: [Bool]
-    /// Partitions that have pieces but no end yet, and those that have their end.
+    /// The numbers of partitions that have pieces but no end block yet (`openCount`), and that have ended
+    /// (`endedCount`).
     private var openCount = 0
     private var endedCount = 0
     private var isFinished = false
@@ -150,7 +151,8 @@ public struct SnapshotWriter: ~Copyable {
     public mutating func enableCompression() { encoder.zstd = Zstd() }
 
     public mutating func append(partition: Int, _ piece: ByteView) throws(StorageError) {
-        // A piece can be a string of hundreds of megabytes, which the output must not copy as a whole.
+        // Append in blocks: a piece can be a string of hundreds of megabytes, which the output buffer must not copy
+        // whole.
         var rest = piece
         repeat {
             let length = min(rest.count, SnapshotBlock.contentBytesMax)

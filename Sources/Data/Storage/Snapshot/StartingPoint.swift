@@ -13,7 +13,8 @@ public struct StartingPoint: Sendable {
     /// In a repair: the log does not reach back to `from`, and only the peers have the later writes.
     public let isIncomplete: Bool
 
-    /// Verifies every snapshot that it considers. With `repairing`, it starts from whatever is readable.
+    /// Finds the newest intact snapshot from which the log continues, or else the empty state. With `repairing`, it
+    /// accepts a starting point even if the log does not reach back to it.
     public static func find(
         in directory: borrowing DataDirectory, _ manifest: Manifest, repairing: Bool = false
     ) throws(StorageError) -> StartingPoint {
@@ -55,7 +56,8 @@ public struct StartingPoint: Sendable {
             ])
     }
 
-    /// For a node without peers, which must not serve an empty database after a repair that could load nothing.
+    /// Throws if a repair could load nothing. A node without peers calls this, so that it does not serve an empty
+    /// database.
     public func requireReadableData() throws(StorageError) {
         guard isIncomplete, snapshot == nil, let newest = passedOver.first else { return }
         throw StorageError(

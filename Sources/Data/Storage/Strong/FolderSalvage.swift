@@ -6,7 +6,7 @@ import A2Base
 import A2Consensus
 
 struct FolderSalvage {
-    /// Nil if the voter may have made promises that it no longer knows.
+    /// The id under which the node may go on voting. Nil if it may have made promises that it no longer knows.
     private(set) var voter: VoterID?
     /// The checkpoint for the new folder, before its log is written. It names a snapshot of the old folder.
     private(set) var checkpoint = StrongCheckpoint()
@@ -52,7 +52,7 @@ struct FolderSalvage {
         do { return try read() } catch { if error.isUnreadable { return nil } else { throw error } }
     }
 
-    /// The newest checkpoint whose snapshot is intact, or that of an empty state.
+    /// The newest checkpoint whose snapshot is intact, or else the checkpoint of an empty state.
     private func readableBase(_ current: StrongCheckpoint?) throws(StorageError) -> StrongCheckpoint {
         let earlier = try EarlierCheckpoint.list(paths, on: disk).map {
             try? StrongCheckpoint(paths.earlier($0), on: disk)
@@ -69,7 +69,8 @@ struct FolderSalvage {
 
     // MARK: The log
 
-    /// Returns whether the newest segment is there and can be searched.
+    /// Collects the readable batches after `start` in `batches`. Returns false if the newest segment is unrecognizable
+    /// or missing; `lastKnown` is the highest segment number known to have existed.
     private mutating func readSegments(from start: UInt64, lastKnown: UInt64) throws(StorageError) -> Bool {
         let names = try Self.ifReadable { () throws(StorageError) in try disk.list(paths.log) } ?? []
         let numbers = names.compactMap { FileNames.number(of: $0, suffix: FileNames.segmentSuffix) }.sorted()
@@ -86,7 +87,8 @@ struct FolderSalvage {
         guard bytes.count >= offset else { return false }
         let header = try? LogSegmentHeader.decode(bytes, path: "").header
         durable = max(durable, header?.previousEnd ?? 0)
-        // A batch's checksum continues that of the segment's header. Either that or the header may be the damaged part.
+        // A batch's checksum continues the checksum of the segment's header. Try the stored and the recomputed
+        // checksum, because either the stored value or the rest of the header may be damaged.
         let crcs = [bytes.word32(at: offset - 4).littleEndian, checksum(bytes.slice(0, offset - 4))]
         var isSearchable = header != nil
         while let gap = bytes.dropFirst(offset).firstIndex(of: UInt8(truncatingIfNeeded: LogBatchHeader.magic)) {
@@ -116,7 +118,8 @@ struct FolderSalvage {
         batches.append(found)
     }
 
-    /// Returns the position of the log's last entry, if the batches show it.
+    /// Replays `batches` into `prefix` and `fragments`. Returns the position of the log's last entry; nil if the
+    /// readable batches do not reveal it.
     private mutating func replay(from start: UInt64) -> LogPosition? {
         var reached = start
         var isIntact = true

@@ -63,7 +63,8 @@ struct SnapshotHistory {
         kept.lazy.compactMap { try? StrongCheckpoint(paths.earlier($0), on: disk) }.first?.logStart
     }
 
-    /// On a full disk the checkpoint is not kept. An undo then starts from an older one.
+    /// Keeps the checkpoint that is being replaced. On a full disk it is not kept, and an undo starts from an older
+    /// one.
     mutating func add(_ checkpoint: StrongCheckpoint, unixMilliseconds: Int64) throws(StorageError) {
         let number = checkpoint.snapshot?.number ?? 0
         guard kept.last?.snapshotNumber != number else { return }
@@ -78,7 +79,8 @@ struct SnapshotHistory {
         }
     }
 
-    /// Whether the oldest is no longer needed. The rule is that of `Manifest.withoutOldest`.
+    /// Whether the oldest kept snapshot is no longer needed under `retention`. The rule is that of
+    /// `Manifest.withoutOldest`.
     mutating func exceeds(_ retention: SnapshotRetention, current: StrongCheckpoint, logEnd: UInt64) -> Bool {
         guard let oldest = kept.first, oldest.snapshotNumber == 0 || kept.count >= retention.count else { return false }
         let earlier = contents ?? kept.compactMap { try? StrongCheckpoint(paths.earlier($0), on: disk) }

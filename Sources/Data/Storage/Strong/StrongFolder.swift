@@ -11,7 +11,7 @@ struct EntryPlace {
 
 public struct StrongFolder {
     public private(set) var voter: VoterID
-    /// The folder is not the original, which may have voted since it was copied.
+    /// The folder is a copy of another. The original may have voted since it was copied.
     public let isCopy: Bool
     public private(set) var promised: Ballot
     public private(set) var commit: Int
@@ -67,14 +67,15 @@ public struct StrongFolder {
         try StrongCheckpoint(StrongPaths(keyspace, in: directory).checkpoint, on: disk).label
     }
 
-    /// The starts of the history before the current snapshot, the oldest first.
+    /// The checkpoints before the current snapshot from which the history can be replayed, the oldest first.
     public static func earlierCheckpoints(of keyspace: KeyspaceID, in directory: String, on disk: any Disk)
         throws(StorageError) -> [EarlierCheckpoint]
     {
         try EarlierCheckpoint.list(StrongPaths(keyspace, in: directory), on: disk)
     }
 
-    /// While a node serves from the directory, this or `replay` may fail because a file has just been replaced.
+    /// Reads a keyspace's folder, from its current checkpoint or from `earlier`. While a node serves from the
+    /// directory, this or `replay` may fail because a file has just been replaced.
     public init(_ keyspace: KeyspaceID, in directory: String, from earlier: EarlierCheckpoint? = nil, on disk: any Disk)
         throws(StorageError)
     {
@@ -86,7 +87,7 @@ public struct StrongFolder {
         (try? disk.copy(of: StrongPaths(folder: path).checkpoint)) != nil
     }
 
-    /// Reads a folder by its path, with `commitAll`.
+    /// Reads the folder at `path`, and treats all its entries as committed; see `commitAll`.
     public init(salvaging path: String, on disk: any Disk) throws(StorageError) {
         try self.init(StrongPaths(folder: path), on: disk, mayChange: true, faults: [])
         commitAll()
@@ -135,7 +136,8 @@ public struct StrongFolder {
             switch StrongFileItem(kind: record.kind, content: record.content) {
             case .promise(let ballot): promised = max(promised, ballot)
             case .commit(let index):
-                // Not the checkpoint's commit, which is later: entries below it may still be replaced during the replay.
+                // Evict only through this record's index. The checkpoint's commit is later, and entries below it may
+                // still be replaced during the replay.
                 commit = max(commit, index)
                 outline.evict(through: index, keepingBytes: 0)
             case .entry(let item, let index):
@@ -160,13 +162,13 @@ public struct StrongFolder {
         try StrongSnapshotFile.forEachChunk(of: path, fileBytes: fileBytes, on: disk, body)
     }
 
-    /// The orders that build the committed state in a runner.
+    /// Passes to `body` the orders that build the committed state in a runner.
     public func replay(_ body: (RunnerOrder) -> Void) throws(StorageError) {
         try loadSnapshot(body)
         forEachEntry { payload, index in body(.apply([payload], through: index)) }
     }
 
-    /// The first of those orders, up to the end of the snapshot.
+    /// Passes to `body` the orders that reset a runner and load the snapshot into it: the first part of `replay`.
     public func loadSnapshot(_ body: (RunnerOrder) -> Void) throws(StorageError) {
         body(.reset)
         try forEachChunk { body(.load($0)) }

@@ -40,7 +40,8 @@ struct StrongPaths {
     var snapshots: String { FileNames.join(folder, FileNames.snapshot) }
     /// A folder has this name while it is created or removed.
     var unfinished: StrongPaths { StrongPaths(folder: folder + FileNames.besideSuffix) }
-    /// A removed folder has this name until a backup has sent it. It is empty if its files had to go earlier.
+    /// A removed folder has this name until a backup has sent it. It is empty if its files were deleted earlier to free
+    /// space.
     var retired: StrongPaths { StrongPaths(folder: folder + FileNames.retiredSuffix) }
     /// The folder that replaces a damaged one has this name until the damaged one has been set aside.
     var rebuilt: StrongPaths { StrongPaths(folder: folder + ".rebuilt") }
@@ -80,7 +81,7 @@ enum StrongFileItem {
 }
 
 /// The facts about this voter that the others rely on: its promise and the end of its log. A voter that still knows
-/// them can fetch lost entries from the others.
+/// these facts can fetch lost entries from the other voters.
 struct VoteSummary {
     var promised: Ballot
     var last: LogPosition
@@ -119,7 +120,8 @@ struct MirroredFile {
         return end >= Preamble.byteCount && checksum(contents.slice(0, end)) == contents.word32(at: end).littleEndian
     }
 
-    /// The bytes between the preamble and the checksum of the first readable copy, and that copy's home.
+    /// The bytes between the preamble and the checksum of the first readable copy, and that file's identifier
+    /// (`Disk.home`).
     func read(on disk: any Disk) throws(StorageError) -> (bytes: [UInt8], home: UInt64) {
         do { return try read(path, on: disk) } catch {
             guard error.isUnreadable, let second = try? read(mirror, on: disk) else { throw error.missingIfAbsent }
@@ -168,8 +170,8 @@ extension StorageError {
     var missingIfAbsent: StorageError { errno == Self.noEntry ? StorageError(.missing, path, "missing") : self }
 }
 
-/// The file's own home is part of its contents, so a copy of the folder can be distinguished from the original. The id
-/// 0 marks a folder that was made from a backup.
+/// The file with the voter id. It also stores its own file identifier (`Disk.home`), so a copy of the folder can be
+/// distinguished from the original. The voter id 0 marks a folder that was made from a backup.
 enum VoterFile {
     private static func file(_ paths: StrongPaths) -> MirroredFile {
         MirroredFile(path: paths.voter, magic: "a2 vote\n", what: "a voter file")
@@ -198,9 +200,9 @@ enum VoterFile {
 struct StrongCheckpoint {
     var promised = Ballot.zero
     var commit = 0
-    /// The log position of the first record that counts.
+    /// The log position of the first record to replay; earlier records are ignored.
     var logStart: UInt64 = 0
-    /// The log is known to reach this position and this segment. A shorter one has lost promises.
+    /// The log is known to reach the position `durable` and the segment `lastSegment`. A shorter log has lost promises.
     var durable: UInt64 = 0
     var lastSegment: UInt64 = 0
     var label: [UInt8] = []
@@ -293,7 +295,8 @@ enum StrongSnapshotFile {
         }
     }
 
-    /// At least one chunk from `offset` on, verified, and the offset of the next. Offset 0 is the first chunk.
+    /// Reads and verifies about `bytesMax` of chunks from `offset` on, at least one unless the file has ended. Offset 0
+    /// means the first chunk. `nextOffset` is nil at the end of the file.
     static func read(
         _ file: DiskFile, path: String, fileBytes: Int, offset: Int, bytesMax: Int, on disk: any Disk
     ) throws(StorageError) -> (chunks: [[UInt8]], nextOffset: Int?) {

@@ -52,7 +52,8 @@ public final class StrongStore {
     /// Requests are waiting for disk space: call `perform` again later.
     public var isWaiting: Bool { !busySlots.isEmpty }
 
-    /// `deliver` gets each keyspace's replies as soon as they exist. Those that it has not got are returned.
+    /// Runs the requests and syncs their logs. If `deliver` is given, it receives the replies that need no sync as soon
+    /// as they exist. All other replies are returned.
     public func perform(_ requests: [DiskRequest], unixMilliseconds: Int64, deliver: (([DiskReply]) -> Void)? = nil)
         throws(StorageError) -> [DiskReply]
     {
@@ -93,7 +94,8 @@ public final class StrongStore {
         if lanes == 1 { run(lane: 0) } else if lanes > 1 { runLanes(lanes, run) }
     }
 
-    /// A slot that has found the disk full stays busy.
+    /// Ends a slot's work for this call, and throws its failure. If the disk was full, the slot stays in `busySlots`
+    /// instead. A slot without a writer is removed.
     private func conclude(_ slot: Slot) throws(StorageError) {
         if let error = slot.failure.take() {
             guard error.isFull else { throw error }
@@ -148,8 +150,8 @@ public final class StrongStore {
     }
 
     /// Call about once a second. Deletes the folder of a removed keyspace once the backup has `shipped` it; `shipped`
-    /// is nil if the node sends no backups. On a crowded disk the files are deleted earlier, and the empty folder tells
-    /// the backup of the loss.
+    /// is nil if the node sends no backups. If disk space is short (`isCrowded`), the files are deleted earlier, and
+    /// the empty folder tells the backup of the loss.
     public func releaseRetired(shipped: [KeyspaceID]?, isCrowded: Bool) throws(StorageError) {
         retiresFolders = shipped != nil
         // No completed operation leaves an unfinished folder, so a crash has interrupted its creation or removal.
@@ -325,7 +327,7 @@ public final class StrongStore {
         return try StrongFolder(paths, on: disk, mayChange: false, faults: faults)
     }
 
-    /// Returns what the operator has to know.
+    /// Sets the damaged folder aside and builds a new one from its readable parts. Returns a warning for the operator.
     private func rebuild(_ paths: StrongPaths, newVoter: VoterID) throws(StorageError) -> String {
         probe("a voter's damaged folder is rebuilt")
         let salvage = try FolderSalvage(paths, on: disk)
@@ -350,7 +352,8 @@ public final class StrongStore {
             + "If none has them, use A2.KEYSPACE RECOVER"
     }
 
-    /// The folder gets its name only when it is complete.
+    /// Creates a keyspace's folder. `fill` writes its files under a temporary name, and the folder gets its final name
+    /// only when it is complete.
     func create(
         _ paths: StrongPaths, _ voter: VoterID, fill: (StrongPaths) throws(StorageError) -> Void
     ) throws(StorageError) {

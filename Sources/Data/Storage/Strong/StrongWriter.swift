@@ -43,17 +43,18 @@ final class StrongWriter {
     /// The offsets in the snapshot at which earlier reads have ended.
     private var pieceStarts: Set<Int> = []
     var unixMilliseconds: Int64 = 0
-    /// Nil keeps no history.
+    /// The rules for keeping older snapshots for undo. Nil keeps none.
     var retention: SnapshotRetention?
 
     /// Segments grow with the log, so that a small keyspace takes little space.
     static var firstSegmentBytes: Int { 32 << 10 }
     private static var batchBytesMax: Int { 1 << 20 }
-    /// Syncing a draft in steps keeps its final sync from delaying the log.
+    /// A snapshot that is being written (`draft`) is synced after this many bytes, so its final sync does not delay the
+    /// log.
     private static var draftSyncBytes: Int { 4 << 20 }
     private static var owner: LogOwner { LogOwner(node: 0, replica: 0, incarnation: 0) }
 
-    /// Afterwards everything that `folder` has read is durable.
+    /// Opens the folder for writing. Afterwards everything that `folder` has read is durable.
     init(_ folder: StrongFolder, voter: VoterID, on disk: any Disk, segmentBytes: Int) throws(StorageError) {
         self.voter = voter
         outline = folder.outline
@@ -189,7 +190,7 @@ final class StrongWriter {
         record.append(outline.last)
     }
 
-    /// Call only when the log is synced.
+    /// Writes the `VoteSummary` and the log's end to the summary mark. Call only when the log is synced.
     private func markSummary() throws(StorageError) {
         encodeSummary()
         while record.count < VoteSummary.noteBytes { record.append(UInt8(0)) }
@@ -216,7 +217,8 @@ final class StrongWriter {
         try writeCheckpoint { _ in }
     }
 
-    /// Call only when the log is synced.
+    /// Rewrites the checkpoint with the current promise, commit and log end, and with `change`. Call only when the log
+    /// is synced.
     private func writeCheckpoint(_ change: (inout StrongCheckpoint) -> Void) throws(StorageError) {
         invariant(writer?.durablePosition == writer?.endPosition, "a checkpoint covers a log that is not synced")
         var next = checkpoint
@@ -305,7 +307,8 @@ final class StrongWriter {
     /// Whether a piece of the snapshot can begin at a peer's `offset`. A read elsewhere would look like a damaged disk.
     func isPieceStart(_ offset: Int) throws(StorageError) -> Bool {
         guard offset < (checkpoint.snapshot?.fileBytes ?? 0) else { return false }
-        // A transfer that began before this process did continues at an offset that is not known yet.
+        // Find the offset by reading chunks: a transfer that began before a restart resumes at one that is not in
+        // `pieceStarts`.
         var start = pieceStarts.contains(offset) ? offset : pieceStarts.filter { $0 < offset }.max() ?? 0
         while start < offset, let next = try readSnapshot(offset: start, bytesMax: 1).nextOffset { start = next }
         return start == offset
@@ -345,7 +348,7 @@ final class StrongWriter {
     func removeDraft() {
         guard let old = draft.take() else { return }
         disk.close(old.file)
-        // The next start removes it if this fails.
+        // If this removal fails, the next start removes the file.
         try? disk.remove(paths.snapshot(draftNumber))
     }
 
@@ -377,7 +380,7 @@ final class StrongWriter {
         } catch { throw stopping(error) }
     }
 
-    /// Call about once a second.
+    /// Syncs the marks and removes an expired snapshot. Call about once a second.
     func maintain() throws(StorageError) {
         do throws(StorageError) {
             try writer?.syncMark?.sync()
@@ -386,7 +389,8 @@ final class StrongWriter {
         } catch { throw stopping(error) }
     }
 
-    /// Removes one snapshot at a time, because the log waits meanwhile. Returns whether it has.
+    /// Removes the oldest snapshot if it is no longer needed, and returns whether it did. Only one is removed per call,
+    /// because the log waits meanwhile.
     @discardableResult
     private func shortenHistory() throws(StorageError) -> Bool {
         guard let retention, history.exceeds(retention, current: checkpoint, logEnd: writer?.endPosition ?? 0) else {

@@ -282,7 +282,7 @@ private func aclHelp(_ call: inout Invocation) throws(CommandError) {
     ])
 }
 
-/// The caller holds `StoredUsers.partition`.
+/// These methods require the lock of `StoredUsers.partition`.
 extension Invocation {
     /// Replaces the user's facts. The restrictions in the `renewing` fields are rewritten even if unchanged.
     func store(_ facts: [UserFact], renewing: [UserFact.Field] = [], of name: [UInt8]) throws(CommandError) {

@@ -63,7 +63,8 @@ private func export(_ call: inout Invocation) throws(CommandError) {
             call.effect = .host(
                 .exportKeyspace(id: try call.arguments.integer(3), piece: try call.arguments.integer(4)))
         } else {
-            // The reply of a keyspace is copied several times on its way to the client.
+            // Reserve memory for five copies, because a strong keyspace's reply is copied several times on its way to
+            // the client.
             call.effect = .walk(ExportWalk(partition: 0, copyCount: 5, on: call.node))
         }
         return

@@ -99,7 +99,7 @@ private func digest(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Nil if no strong keyspace has been asked for its digest.
+    /// The sum of the digests that the strong keyspaces have replied with; nil if none was asked.
     fileprivate var strongDigestSum: UInt128? {
         session.strong.gathered?.reduce(0) {
             $0 &+ (UInt128($1.dropLast(2).suffix(32).map(\.self).text, radix: 16) ?? 0)

@@ -48,7 +48,7 @@ private func list(_ call: inout Invocation) throws(CommandError) {
     call.reply.array(differences.count)
     for difference in differences {
         let tie = difference.tie
-        // The system databases hold the hashes of passwords.
+        // Hide the values of the system databases, because they hold the hashes of passwords.
         let showsValues = tie.key.database < Limits.databasesMax
         call.reply.map(10)
         call.reply.field("db", Int64(tie.key.database))

@@ -81,7 +81,8 @@ extension InfoReport {
         return own + applicationLoad + clusterNumbers + peerLines + silentLines
     }
 
-    /// Without the commands of consoles and exporters. Percentiles of an interval follow from two histograms.
+    /// The load from applications, without the commands of consoles and exporters. The latency histogram accumulates
+    /// over time, so a tool gets the percentiles of an interval by subtracting two readings.
     private var applicationLoad: Fields {
         let buckets = node.statistics.nanosecondBuckets(node.statistics.waitSum).map { "\($0.upTo)=\($0.count)" }
         let oldest = node.process.readings().oldestWait

@@ -95,7 +95,8 @@ private func begin(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension StoredSource {
-    /// Begins a move back, or continues an earlier order. Returns the error if it refuses.
+    /// Stores the order for a migration back to Redis, or updates an existing order. Returns an error text if it
+    /// refuses, and nil otherwise.
     func begin(_ wanted: MigrationState, of new: SourceOrder, on node: Node) -> String? {
         guard let former = order else {
             guard new.isForced || switched.contains(new.subject) else {

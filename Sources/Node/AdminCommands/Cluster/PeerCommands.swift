@@ -112,7 +112,7 @@ extension CommandError {
 }
 
 extension Invocation {
-    /// An argument that is a node's id or name.
+    /// The id of the node that the argument at `index` names, by id or by name. A number is not checked.
     func nodeNumber(_ index: Int) throws(CommandError) -> Int64 {
         if let number = try? arguments.integer(index) { return number }
         let name = arguments[index].string
@@ -148,7 +148,8 @@ private func peers(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension ClusterReport.Peer {
-    /// The address that suits a client which has reached this node with or without TLS.
+    /// This peer's address for clients: its TLS port if `isEncrypted` and that is known, otherwise its usual client
+    /// address.
     func clientAddress(isEncrypted: Bool) -> String {
         guard isEncrypted, let entrance,
             let address = try? PeerAddress(host: entrance.host, port: Int(entrance.tlsPort))
@@ -246,8 +247,8 @@ private func initialize(_ call: inout Invocation) throws(CommandError) {
     let report = call.node.cluster.withLock { $0 }
     if report.isMember, !call.node.isLoading { throw .fixed("ERR this node is a member of a cluster already") }
     if report.reachesMember { throw .built("ERR a cluster exists, and this node is joining it: \(report.obstacle)") }
-    // An unverified client would administer the new cluster. That cluster may still yield to an existing one, which may
-    // have revoked the client's login.
+    // Refuse a remote client whose login is unverified, because it would administer the new cluster. That cluster may
+    // still yield to an existing one, which may have revoked the client's login.
     if call.session.isOnProbation, !call.session.isLocal {
         throw .fixed(
             "NOPERM this node cannot verify logins yet: run 'a2 cluster init' on its own machine, at localhost")
@@ -294,7 +295,8 @@ private func link(_ call: inout Invocation) throws(CommandError) {
     } else {
         throw .syntax
     }
-    // A link that was taken down stays down after an expulsion, and would keep the node from joining again.
+    // UP also accepts a former member: a link that was taken down stays down after an expulsion, and would keep the
+    // node from joining again.
     let number = try call.nodeNumber(1)
     let isKnown = call.node.cluster.withLock { $0.peers.contains { $0.node == number } }
     call.ask(.link(node: policy == .up && isKnown ? UInt8(number) : try call.peer(1), policy))

@@ -15,9 +15,9 @@ struct PlacementReport {
         let region: String
         let options: PlacementOptions
         let isUp: Bool
-        /// Nil for this node, and for a peer that has announced none.
+        /// The report on this member as a peer; nil for this node itself.
         let peer: ClusterReport.Peer?
-        /// Nil while it is unknown.
+        /// The partitions that the member holds; nil while that is unknown.
         let holding: Holding?
 
         func hasData(of partition: Int) -> Bool { holding?[partition].hasData == true }
@@ -65,13 +65,13 @@ struct PlacementReport {
 
     func substitutes(_ partition: Int) -> [UInt8] { plan?.substitutes(of: partition) ?? [] }
 
-    /// Nil if every node serves it, and if none can.
+    /// The id of the node that runs the partition's commands. Nil if every node serves the partition, or if none can.
     func home(_ partition: Int) -> UInt8? { homes.isEmpty || homes[partition] == 0 ? nil : homes[partition] }
 
     /// The copies in this region whose nodes are up.
     func liveCopies(_ partition: Int) -> Int { region.count { $0.isUp && $0.hasData(of: partition) } }
 
-    /// Whether no node in any region can serve it.
+    /// Whether no node in any region can serve the partition.
     func isUnavailable(_ partition: Int) -> Bool {
         !members.contains { $0.isUp && $0.holding?[partition].takesClients == true }
     }
@@ -111,7 +111,8 @@ struct PlacementReport {
 }
 
 extension ClusterReport.Peer {
-    /// The links of a killed node end at once, seconds before it is suspected.
+    /// Whether the peer's process seems to run. A peer that counts as alive also needs a link, because the links of a
+    /// killed node end at once, seconds before it is suspected.
     fileprivate var isUp: Bool {
         health == PeerCondition.unreachable.name
             || health == PeerCondition.alive.name && hasAnyLink

@@ -45,7 +45,8 @@ let recordCommands: [Command] = [
 ]
 
 extension Invocation {
-    /// Keeps a command from being a way around the rule for another one.
+    /// Throws unless the client may also run the command `words`. This keeps one command from bypassing the ACL rule
+    /// for another.
     func requirePermission(for words: String...) throws(CommandError) {
         var refusal: CommandError?
         Transaction(words: words.map { Array($0.utf8) }).forEach { command, arguments in

@@ -58,7 +58,7 @@ private func follow(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// The port follows the host.
+    /// Parses the Redis server to follow: its host at argument `index`, and its port in the next argument.
     mutating func sourceOrder(hostAt index: Int, isForced: Bool) throws(CommandError) -> SourceOrder {
         guard let port = arguments[index + 1].canonicalInteger.flatMap({ UInt16(exactly: $0) }) else {
             throw .fixed("ERR Invalid master port")
@@ -74,10 +74,10 @@ extension Invocation {
     }
 }
 
-/// Counts the keys, then stores the order.
+/// Counts the keys that following a Redis server would replace, then stores or refuses the order to follow it.
 final class OrderWalk: Walk {
     private let order: SourceOrder?
-    /// Nil for REPLICAOF.
+    /// The state of the requested migration; nil for REPLICAOF.
     private let migration: MigrationState?
     private let isForced: Bool
     private let node: Node
@@ -170,7 +170,7 @@ private func configureReplica(_ call: inout Invocation) throws(CommandError) {
             }
             request.scope = .functions
         } else if arguments.isWord(index, "ack") || arguments.isWord(index, "getack") {
-            // Redis never replies to these.
+            // Redis never replies to REPLCONF ACK or GETACK.
             return
         } else if !["capa", "ip-address", "version"].contains(where: { arguments.isWord(index, $0) }) {
             throw .quoting("ERR Unrecognized REPLCONF option: ", arguments[index], "")
@@ -198,7 +198,8 @@ extension ReplicaReport {
 }
 
 extension Invocation {
-    /// False, with nothing replied, unless this node follows a Redis server.
+    /// Writes ROLE's reply for a replica and returns true if this node follows a Redis server outside a migration.
+    /// Otherwise it writes nothing.
     func replyRoleOfFollower() -> Bool {
         let report = node.cluster.source.report
         guard let order = report.order, order.node == node.id, report.migration == nil else { return false }
@@ -230,7 +231,7 @@ extension InfoReport {
         ]
         let linkError = report.shards.lazy.map(\.linkError).first { !$0.isEmpty } ?? ""
         let errors: Fields = [("a2_source_failure", line(report.failure)), ("a2_source_link_error", line(linkError))]
-        // A node that forwards accepts writes, and clients check that by its role.
+        // During a migration the node accepts writes, and clients check that by its role, so report "master".
         let role: Fields = report.migration == nil ? ofRedis : [("role", "master")]
         return role + source + errors
             + report.shards.enumerated().map { number, shard in
@@ -245,7 +246,8 @@ extension InfoReport {
             }
     }
 
-    /// Parts of these texts come from the source.
+    /// Replaces control characters with spaces, because parts of an error text come from the Redis server being
+    /// followed.
     private func line(_ text: String) -> String {
         String(decoding: text.utf8.map { $0 < 32 ? 32 : $0 }, as: UTF8.self)
     }

@@ -46,7 +46,7 @@ func slotStatistics(_ call: inout Invocation) throws(CommandError) {
 }
 
 private final class SlotCountWalk: Walk {
-    /// Nil for all slots in their own order.
+    /// The ORDERBY option, which sorts by key count. Nil reports all requested slots in ascending order.
     var order: (limit: Int, isDescending: Bool)?
     private let slots: [Int]
     private let database: Int

@@ -61,7 +61,8 @@ let clientRules: [FindingRule] = [
             + "of maxmemory on this is a warning.",
         nextStep: "correct that client, or set maxmemory-clients; see the largest: a2 console :clients"
     ) { facts in
-        // A reply that refers to a stored value is not counted as memory of its client.
+        // Also take the largest output buffer, because a reply that refers to a stored value is not counted in
+        // `clientBytes`.
         let bytes = max(facts.node.memory.clientBytes.load(ordering: .relaxed), facts.readings.outputBufferBytesMax)
         guard bytes >= 8 << 20 else { return [] }
         let limit = facts.node.memory.limitBytes
@@ -264,7 +265,7 @@ private func slowScript(_ facts: HealthFacts) -> [Observation] {
 
 @Sendable
 private func highLatency(_ facts: HealthFacts) -> [Observation] {
-    // A bucket reaches from half of its bound to its bound.
+    // A bucket covers the durations from `upTo / 2` to `upTo`, so this selects the commands that took at least 25 ms.
     let slow = facts.node.statistics.nanosecondBuckets(facts.recent.latency).filter { $0.upTo / 2 >= 25_000_000 }
     let count = slow.reduce(0) { $0 + $1.count }
     let seconds = slow.reduce(0) { $0 + 0.75 * Double($1.upTo) / 1e9 * Double($1.count) }
@@ -280,11 +281,11 @@ private func highLatency(_ facts: HealthFacts) -> [Observation] {
 extension HealthFacts {
     var busiestOrigin: String { readings.clientOrigins.first.map { "; \($1) are from \($0.text)" } ?? "" }
 
-    /// "WRONGTYPE for INCR of user shop", and how often that has happened.
+    /// The most frequent recent error, as in "WRONGTYPE for INCR of user shop", and its count. Nil if there was none.
     var commonestFailure: (text: String, count: Int)? {
         guard let (most, count) = recent.failures.first else { return nil }
         let row = CommandTable.shared.allRows.first { $0.pointee.index == most.row }
-        // A script chooses its error, and may put a value there.
+        // Hide a script's error code, because the script chooses it and may put a stored value there.
         let code = row?.pointee.flags.contains(.runsScript) == true ? "errors" : Array(most.code.prefix(32)).text
         return (code + (row.map { " for " + $0.pointee.fullName.uppercased() } ?? "") + userText(most.user), count)
     }

@@ -1,4 +1,5 @@
-/// A2.CONFLICTS, and the findings that name the cure and the claims that could not be checked.
+/// A2.CONFLICTS, and the findings on conflicts: which strong keyspace would prevent them, and which claims could not be
+/// checked.
 import A2Base
 import A2Commands
 import A2Health
@@ -95,7 +96,8 @@ extension ConflictLog.Row {
                 && !ignored.contains { key.starts(with: $0.utf8) }
         }
         guard kind != .overwritten, samples.contains(where: { needsCure($0.key) }) else { return nil }
-        // The prefix comes from a client. It ends before any byte that the console and a shell would read differently.
+        // The prefix comes from a client, so cut it before the first unprintable byte, quote or backslash, which the
+        // console and a shell would read differently.
         let quotable = node.health.conflicts.protectingPrefix(for: self).prefix {
             32..<127 ~= $0 && !"'\\".utf8.contains($0)
         }
@@ -147,7 +149,8 @@ private func recentConflicts(_ facts: HealthFacts) -> [Observation] {
             let count = rows.filter { $0.row.kind == kind }.reduce(0) { $0 + $1.count }
             return count > 0 ? countText(count, noun) + rest : nil
         }
-        // Prefer a cure for the whole database, because its keyspace would have to replace those of narrower cures.
+        // Prefer a keyspace over the whole database, because it would have to replace any keyspaces with narrower
+        // prefixes.
         let worst = rows.first { $0.cure.prefix.isEmpty } ?? rows.max { $0.count < $1.count } ?? rows[0]
         return Observation(
             evidence: "at least \(counts.joined(separator: ", ")) in the last hour; see :conflicts",

@@ -106,7 +106,7 @@ let fleetRules: [FindingRule] = [
         meaning: "The node cannot apply a setting of a2 cluster config, a rotation or a change of node keys.",
         nextStep: "fix the cause on that node, which keeps trying"
     ) { facts in
-        // Without descriptors every change fails, and open-files-exhausted says why.
+        // Report nothing while file descriptors are short: every change then fails, and open-files-exhausted says why.
         facts.node.cluster.records.outcomes.compactMapValues(\.failure).sorted(by: <)
             .filter { $0.key != ClusterRecords.backupRequestField && facts.node.process.descriptorShortage() == nil }
             .map { Observation(evidence: "\($0.key): \($0.value)", subject: $0.key) }

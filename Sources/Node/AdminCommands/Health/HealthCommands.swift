@@ -39,7 +39,7 @@ public struct FindingRule: Sendable {
     public let nextStep: String
     let check: @Sendable (HealthFacts) -> [Observation]
 
-    /// Within a severity, causes come before their symptoms.
+    /// All rules. Their order ranks the findings of one severity, so causes are listed before their symptoms.
     public static let all =
         crashRules + resourceRules + replicationRules + placementRules + conflictRules + trendRules + clientRules
         + fleetRules
@@ -160,7 +160,8 @@ extension ReplyWriter {
     }
 }
 
-/// The node redacts, so that no secret crosses the network or depends on the version of the tool.
+/// A2.REPORT. Secrets are redacted here, not in the tool, so that none crosses the network, whatever the tool's
+/// version.
 @Sendable
 private func report(_ call: inout Invocation) throws(CommandError) {
     let log = call.node.process.events().map { event in
@@ -180,7 +181,8 @@ private func report(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension SlowLog.Entry {
-    /// With its subcommand. It comes from the table, so it has no byte of the client's.
+    /// The command's name with its subcommand; "?" if unknown. It comes from the command table, so it contains no
+    /// client data.
     var commandName: String {
         guard let row = arguments.first?.withView({ CommandTable.shared.find($0) }) else { return "?" }
         let second = row.pointee.isContainer ? arguments.dropFirst().first : nil

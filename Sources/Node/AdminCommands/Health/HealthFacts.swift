@@ -41,7 +41,7 @@ struct HealthFacts {
         keyspaces = KeyspaceReport.all(on: node).filter(\.keyspace.isOpen)
         placement = node.cluster.holdings.isSpread && !node.isLoading ? PlacementReport(node) : nil
         peerReports = node.health.peerReports(nowMilliseconds: node.process.steadyMilliseconds())
-        // While a node changes its replica id, both are listed.
+        // A peer that is changing its replica id is listed under both ids. Keep one entry, preferably one with a link.
         let present = cluster.peers.filter { $0.isPresent && $0.node != node.id }
         peers = Dictionary(present.map { ($0.node, $0) }) { $0.hasAnyLink ? $0 : $1 }.values
             .sorted { $0.replica < $1.replica }
@@ -89,7 +89,8 @@ struct HealthFacts {
 
     /// Applies the rules.
     func judge() -> NodeHealth {
-        // An excluded process also lacks peers and quorums, but the advice for those findings would do harm here.
+        // A process that the cluster has excluded reports only writes-refused. It also lacks peers and quorums, but the
+        // advice for those findings would do harm.
         let rules = FindingRule.all.filter { !cluster.isExcluded || $0.code == .writesRefused }
         let observed = rules.flatMap { rule in rule.findings(self).map { ($0, rule.timing) } }
         let now = node.process.steadyMilliseconds()

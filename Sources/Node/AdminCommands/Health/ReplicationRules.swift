@@ -36,7 +36,8 @@ let replicationRules: [FindingRule] = [
             let last = facts.node.health.lastReport(of: peer.replica)?.findings.first {
                 $0.severity == .critical && !$0.code.isAboutLinks && !$0.code.isSymptom
             }
-            // Only a node that a2 cluster has set up can invite a successor.
+            // Only a node that `a2 cluster` has set up can invite a replacement node. Any other node gives this manual
+            // advice.
             let ownSuccessor =
                 "start that node, or repair the network. Only if its machine or disk is lost, start a new node with "
                 + "its options, --node-id \(peer.node) and an empty data directory"
@@ -264,14 +265,16 @@ extension HealthFacts {
         }
     }
 
-    /// A majority of all members leads this node. Of two nodes, neither can be blamed.
+    /// Whether the clocks of a majority of all members are ahead of this node's. In a cluster of two, neither is
+    /// blamed.
     fileprivate var isClockBehind: Bool { clockLeads.count * 2 > peers.count + 1 }
 
     fileprivate func isUnreachable(_ peer: ClusterReport.Peer) -> Bool {
         peer.isSuspected && !peer.isDisabled && node.diskGate == nil && !hadFullDisk(peer)
     }
 
-    /// A node of release 0.11 stops reading when its disk is full, and so loses its links.
+    /// Whether the peer's last report had the finding disk-full. A node of release 0.11 stops reading when its disk is
+    /// full, and so loses its links.
     private func hadFullDisk(_ peer: ClusterReport.Peer) -> Bool {
         node.health.lastReport(of: peer.replica)?.has(.diskFull) == true
     }
@@ -288,7 +291,8 @@ extension HealthFacts {
         return lines.isEmpty ? nil : "to end it: a2 console" + lines.joined()
     }
 
-    /// A node with a sick disk or a refused clock looks like a bad network.
+    /// Names a finding on this node or the peer that explains trouble on their link; nil if there is none. A node with
+    /// a slow disk or a refused clock looks like a bad network.
     fileprivate func causeOfDelay(with peer: ClusterReport.Peer) -> String? {
         let codes: [Finding.Code] = peer.isInTouch ? [.writesRefused, .notReady, "script-slow"] : []
         for case let end? in [node.health.latest?.health, peerReports[peer.replica]?.health] {
@@ -302,7 +306,8 @@ extension HealthFacts {
     }
 }
 
-/// The reason for a missing link is a line of the log, which ends with advice of its own.
+/// Cuts the reason for a missing link before ". Check ". The reason is a log message, which ends with advice of its
+/// own.
 private func firstSentence(of text: String) -> String {
     String(text[..<(text.firstRange(of: ". Check ")?.lowerBound ?? text.endIndex)])
 }

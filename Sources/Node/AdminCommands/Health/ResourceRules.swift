@@ -20,7 +20,7 @@ let resourceRules: [FindingRule] = [
         if facts.node.isLoading, facts.node.waitingText == nil {
             return [Observation(evidence: "it is loading its data")]
         }
-        // The other causes have findings of their own.
+        // Report only a node that is starting or behind. The other obstacles to service have findings of their own.
         guard let obstacle = facts.node.serviceVerdict().obstacle, [.starting, .behind].contains(obstacle.cause) else {
             return []
         }
@@ -285,7 +285,8 @@ extension HealthFacts {
             ? !node.memory.canSpill && node.memory.isAbove(.writer) : usedBytes > memoryLimitBytes / 10 * 9
     }
 
-    /// Expiry makes room for a moment, so a full node is not always above its limit.
+    /// Whether memory is exhausted, or nearly full with writes recently refused. Expiry makes room for a moment, so a
+    /// full node is not always above its limit.
     fileprivate var isMemoryFull: Bool {
         node.memory.isExhausted || recent[.writesWithoutMemory] > 0 && isNearMemoryLimit
     }
@@ -294,10 +295,10 @@ extension HealthFacts {
         "\(String(humanBytes: usedBytes)) of \(String(humanBytes: memoryLimitBytes)) of memory in use"
     }
 
-    /// Nil for a cache, which is meant to be full.
+    /// The memory left below the limit. Nil for a cache that evicts, which is meant to be full.
     var freeMemoryBytes: Int? {
         if node.memory.limitBytes > 0, node.memory.evictionPolicy != .noEviction { return nil }
-        // Spilling gains nothing once the keys alone fill the memory.
+        // With a tier, count only the memory that cannot be spilled, such as the keys themselves.
         return memoryLimitBytes - (node.memory.canSpill ? node.memory.ineligibleBytes : usedBytes)
     }
 

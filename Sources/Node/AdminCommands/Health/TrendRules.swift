@@ -32,7 +32,8 @@ let trendRules: [FindingRule] = [
 ]
 
 extension HealthFacts {
-    /// Nil if it cannot run out. A node that is fetching its data grows fast, but not for long.
+    /// The amount left of a resource; nil if it cannot run out. Memory and disk are also nil while the node is fetching
+    /// its data, because it then grows fast, but not for long.
     func free(_ resource: Forecast.Resource) -> Int? {
         if resource.isInBytes, node.isLoading || cluster.freshness != .current || (placement?.misplacedCount ?? 0) > 0 {
             return nil
@@ -72,7 +73,8 @@ private func shortages(_ facts: HealthFacts) -> [Observation] {
     return found.filter { $0.resource.isInBytes || $0.resource == counted?.resource }.map { resource, shortage in
         let rate = resource.isInBytes ? String(humanBytes: shortage.lossPerMinute) : "\(shortage.lossPerMinute)"
         var cause: (text: String, key: [UInt8]?) = (facts.busiestOrigin, nil)
-        // Writes cannot explain a disk that another program fills.
+        // Blame the clients' writes only if they make up at least a twentieth of the loss: another program may fill the
+        // disk.
         let writtenBytes = facts.recent.samples.reduce(0) { $0 + $1[.writtenBytes] }
         let isByWrites = writtenBytes * 60_000 * 20 > Double(shortage.lossPerMinute) * Double(facts.recent.milliseconds)
         if resource.isInBytes { cause = isByWrites ? facts.contributor(to: .writtenBytes) : ("", nil) }
@@ -151,6 +153,6 @@ extension HealthFacts {
 }
 
 extension RecentActivity.Level {
-    /// Nil for too few reads.
+    /// The percentage of reads that found their key; nil for fewer than 10 reads.
     fileprivate var hitPercent: Int? { hits + misses < 10 ? nil : Int(hits * 100 / (hits + misses)) }
 }

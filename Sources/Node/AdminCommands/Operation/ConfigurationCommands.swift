@@ -139,7 +139,7 @@ private func configHelp(_ call: inout Invocation) throws(CommandError) {
 
 private enum SearchSetting {
     case option(Option)
-    /// a2 always behaves as Redis does with this value.
+    /// The setting cannot be changed. a2 behaves as Redis does when it has this value.
     case fixed(String)
 
     static let all: [(name: String, setting: SearchSetting)] = [

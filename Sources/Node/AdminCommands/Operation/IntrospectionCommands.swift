@@ -198,7 +198,7 @@ private func namedCall(_ call: inout Invocation) throws(CommandError) -> (row: C
 }
 
 extension CommandSpec {
-    /// The key flags for this call, if the access depends on the options.
+    /// The key's access flags for this call. If the spec leaves the access open, they follow from the call's options.
     fileprivate func flags(of spec: KeySpec, in arguments: Arguments) -> [String] {
         guard spec.use == nil else { return spec.flagNames }
         let use = use(of: spec, in: arguments)

@@ -256,7 +256,7 @@ private struct Metrics {
 
     // MARK: the format
 
-    /// The counts are cumulative.
+    /// Appends a Prometheus histogram. `counts` must be cumulative: each includes all samples up to its bound.
     private mutating func addHistogram(
         _ name: String, labels: [(String, String)], boundsMicroseconds: [Int64], counts: [Int], sumMicroseconds: Int64
     ) {

@@ -107,7 +107,8 @@ extension Invocation {
         throw .fixed("ERR type should be one of the following: slow, large-request, large-reply")
     }
 
-    /// Ends the session if its duration has passed, and records the CPU time of one that has ended.
+    /// The HOTKEYS tracking session, if any. Reading it ends the session if its duration has passed, and records the
+    /// CPU time of a session that has ended.
     fileprivate var profile: KeyProfile? {
         let now = nowMilliseconds
         let readings = node.process.readings()
@@ -118,7 +119,7 @@ extension Invocation {
         }
     }
 
-    /// False if a session is active.
+    /// Replaces the HOTKEYS tracking session. Returns false, and changes nothing, if a session is still active.
     fileprivate func replaceProfile(with new: KeyProfile?) -> Bool {
         let now = nowMilliseconds
         return node.statistics.commandLog.withProfile { profile in

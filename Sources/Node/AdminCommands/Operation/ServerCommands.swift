@@ -154,7 +154,8 @@ private func waitDurably(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Replies immediately if the condition is already met, or inside a transaction, which must not block.
+    /// Makes the client wait until `peers` peers have acknowledged all writes so far. Replies immediately if they
+    /// already have, or inside a transaction, which must not block.
     fileprivate mutating func wait(
         _ kind: PeerAcknowledgements.Kind, peers: Int64, _ timeoutMilliseconds: Int64, waitsForDisk: Bool = false
     ) {

@@ -4,7 +4,7 @@ import A2Keyspace
 import A2NodeState
 
 struct TierReport {
-    /// Both are empty without a tier.
+    /// `gauges` and `counters` are empty without a tier.
     private(set) var gauges: [(name: String, help: String, value: Int)] = []
     private(set) var counters: [(name: String, help: String, value: UInt64)] = []
 

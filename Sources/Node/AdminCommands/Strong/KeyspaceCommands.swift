@@ -143,7 +143,7 @@ extension Invocation {
         return milliseconds
     }
 
-    /// Nil for AUTO.
+    /// The ids of the nodes named from the fourth argument on; nil for AUTO.
     fileprivate func membersOrAuto() throws(CommandError) -> [UInt8]? {
         arguments.count == 4 && arguments.isWord(3, "auto") ? nil : try members(3..<arguments.count)
     }
@@ -331,8 +331,8 @@ extension KeyspaceReport {
         status.map { $0.configuration.current.commitsAcrossRegions ? "global" : "local" } ?? ""
     }
 
-    /// A number of the status; null before the log has been read. Showing a commit of 0 instead would lead an operator
-    /// to RECOVER from another, older copy.
+    /// A numeric field of the keyspace's status; null before the log has been read. Showing a commit of 0 instead would
+    /// lead an operator to RECOVER from another, older copy.
     private func figure(_ path: KeyPath<KeyspaceStatus, Int>) -> Value { .number(status?[keyPath: path]) }
 
     private static func write(_ fields: KeyValuePairs<String, Value>, to reply: inout ReplyWriter) {

@@ -93,7 +93,7 @@ struct StrongMetrics {
     private mutating func addVoters(_ name: String, _ help: String, _ value: (KeyspaceStatus.VoterStatus) -> Int) {
         var samples: [Sample] = []
         for report in reports {
-            // While a wiped node replaces its former self, it is listed twice.
+            // Report each node once: while a wiped node replaces its former voter id, it is listed twice.
             var seen: Set<UInt8> = []
             for each in report.voters where seen.insert(each.voter.node).inserted {
                 let labels = [("keyspace", report.keyspace.definition.name), ("voter", "\(each.voter.node)")]

@@ -8,7 +8,7 @@ struct GeoPoint {
     let longitude: Double
     let latitude: Double
 
-    /// The projection ends before the poles.
+    /// The Mercator projection ends at this latitude, before the poles.
     static let latitudeMax = 85.05112878
 
     var isValid: Bool { longitude.magnitude <= 180 && latitude.magnitude <= Self.latitudeMax }

@@ -5,7 +5,7 @@ import A2Commands
 struct GeoPolygon {
     let vertices: [GeoPoint]
 
-    /// Counts the edges that a ray to the east crosses.
+    /// Whether the point is inside: a ray from it to the east must cross an odd number of edges.
     func contains(_ point: GeoPoint) -> Bool {
         var isInside = false
         var from = vertices[vertices.count - 1]

@@ -87,7 +87,7 @@ private struct GeoRequest {
     let members: CollectionHandle?
     private(set) var shape = GeoShape()
     private(set) var order = Order.none
-    /// 0 for all.
+    /// The value of COUNT; 0 means no limit.
     private(set) var count = 0
     /// ANY: stop at the first `count` matches.
     private(set) var takesAny = false
@@ -184,7 +184,8 @@ private struct GeoRequest {
         return 1
     }
 
-    /// The same for GEOSEARCH's own options. A shape option may be repeated, but its alternatives are exclusive.
+    /// Parses one of GEOSEARCH's centre and shape options. Returns the number of arguments consumed; 0 if there is no
+    /// such option here. An option may be repeated, but its alternatives are exclusive.
     private mutating func readShapeOption(
         _ arguments: borrowing Arguments, _ index: Int
     ) throws(CommandError) -> Int {

@@ -53,7 +53,7 @@ struct GeoShape {
     private var bounds: Bounds {
         let extent = extent
         let up = (extent.height / GeoPoint.earthRadius).degrees
-        // The same width takes more degrees near a pole.
+        // Use the edge nearer to the pole, where the same width spans more degrees of longitude.
         let widest = center.latitude < 0 ? center.latitude - up : center.latitude + up
         let aside = (extent.width / GeoPoint.earthRadius / a2_cosine(widest.radians)).degrees
         return Bounds(

@@ -32,13 +32,13 @@ struct FieldOptions {
     }
 
     private let family: Family
-    /// For HSETEX, alternating fields and values.
+    /// The argument indexes of the fields. For HSETEX, fields and values alternate.
     private(set) var fields = 0..<0
     private(set) var expiry = Expiry.none
     private(set) var deadlineConditions: ExpiryConditions = []
-    /// FNX or FXX.
+    /// True for FXX, false for FNX, nil for neither.
     private(set) var fieldsMustExist: Bool?
-    /// NX or XX of HSETEX.
+    /// True for XX of HSETEX, false for NX, nil for neither.
     private(set) var keyMustExist: Bool?
 
     init(_ call: borrowing Invocation, of family: Family) throws(CommandError) {

@@ -201,7 +201,8 @@ private func range(_ call: inout Invocation) throws(CommandError) {
 private func set(_ call: inout Invocation) throws(CommandError) {
     guard let list = try call.collectionToChange(1, .list) else { throw .noSuchKey }
     var index = try call.arguments.integer(2)
-    // Redis 8 and Valkey use only the low 32 bits of the index, and replicate it as the client wrote it.
+    // A primary running Redis 8 or Valkey uses only the low 32 bits of the index, but replicates it as the client wrote
+    // it.
     if call.replaysPrimary { index = Int64(Int32(truncatingIfNeeded: index)) }
     guard let place = place(index, in: list) else { throw .fixed("ERR index out of range") }
     list.replace(at: place, with: call.arguments.value(3))

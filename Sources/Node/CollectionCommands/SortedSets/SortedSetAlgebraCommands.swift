@@ -112,7 +112,7 @@ private struct SetRequest {
 
         func callAsFunction(_ left: Double, _ right: Double) -> Double {
             switch self {
-            // Infinity plus negative infinity is 0.
+            // As in Redis, the sum of infinity and negative infinity is 0, not NaN.
             case .sum, .count: (left + right).isNaN ? 0 : left + right
             case .lowest: min(left, right)
             case .highest: max(left, right)
@@ -195,7 +195,7 @@ private struct SetRequest {
             bytes: largestResult.reduce(0) { $0 + $1.key.footprintBytes })
     }
 
-    /// Sorted by score.
+    /// The members of the result with their combined scores, sorted by score.
     func result() -> ScoredNames {
         var members: [(name: [UInt8], score: Double)] = []
         // Redis sums from the smallest set to the largest, which affects rounding.

@@ -145,7 +145,7 @@ private func add(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Implements ZADD and returns its reply.
+    /// Implements ZADD, and returns the number of members that were added, or with CH also changed.
     func setScores(
         _ pairs: [(score: Double, name: ByteView)], _ options: ScoreOptions
     ) throws(CommandError) -> Int {

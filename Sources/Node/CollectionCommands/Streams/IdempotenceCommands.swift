@@ -44,7 +44,8 @@ struct IdempotenceOption {
         }
     }
 
-    /// `parts` are the entry's fields and values. Their order does not affect an automatic id.
+    /// The producer id and the idempotent id. With IDMPAUTO the latter is a hash of `parts`, the argument indexes of
+    /// the entry's fields and values; the order of the fields does not affect it.
     func names(
         _ call: borrowing Invocation, parts: Range<Int>
     ) throws(CommandError) -> (producer: [UInt8], idempotentID: [UInt8]) {

@@ -86,7 +86,8 @@ extension Invocation {
         StreamClaim(consumer.array, node: node.id, at: nowMilliseconds, deliveries: 1)
     }
 
-    /// The nodes that claim need not be those that read, so claiming has its own turn schedule.
+    /// The rule for claiming the group's pending entries. The nodes that claim need not be those that read, so claiming
+    /// has its own schedule of `Turns`.
     func reclaiming(in group: GroupHandle, idleMilliseconds: Int64) -> Reclaiming {
         let turns = (group.name + [0]).withView { self.turns(of: group.stream.cells.key, group: $0) }
         return Reclaiming(idleMilliseconds: max(idleMilliseconds, 0), turns: turns, now: nowMilliseconds)

@@ -38,7 +38,7 @@ extension CommandError {
 }
 
 extension StreamID {
-    /// `ms` or `ms-seq`.
+    /// Parses `ms-seq`, or `ms` alone, which gets the sequence number `missingSequence`.
     init(text: ByteView, missingSequence: UInt64 = 0) throws(CommandError) {
         func number(_ digits: ByteView) throws(CommandError) -> UInt64 {
             guard digits.count < 128,
@@ -82,7 +82,7 @@ extension Invocation {
     func requireMemory(toList ids: ClosedRange<StreamID>, of stream: StreamHandle, limit: Int) throws(CommandError) {
         guard limit > 1000, stream.cells.count > Self.ungrantedArgumentsMax else { return }
         let count = stream.count(of: ids, limitInEachLane: limit)
-        // Only the entries of less than a kilobyte are copied, and only once.
+        // Halve the size, which the callee doubles: only entries below a kilobyte are copied, and only once.
         try requireMemory(toList: count, bytes: min(stream.cells.footprintBytes(ofElements: count), count << 10) / 2)
     }
 
@@ -119,7 +119,8 @@ extension ReplyWriter {
         for one in ids { id(one) }
     }
 
-    /// The caller adds `extras` more elements.
+    /// Writes a stream entry as an array of its id and its fields. The caller must append `extras` more elements to
+    /// that array.
     mutating func entry(_ entry: StreamEntry, extras: Int = 0) {
         array(2 + extras)
         id(entry.id)

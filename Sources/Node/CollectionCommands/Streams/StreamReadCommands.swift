@@ -162,7 +162,8 @@ private func read(_ call: inout Invocation) throws(CommandError) {
     for case (let stream?, let after, let wantsLast) in sources {
         guard let from = after.next else { continue }
         var entries = stream.entries(from...StreamID.max, limit: limit)
-        // `+` asks for the newest entry that is here.
+        // In ordered mode, withhold the entries that cannot be delivered in order yet. `+` asks for the newest entry on
+        // this node, so it is exempt unless the command says ORDERED.
         if !entries.isEmpty, request.isOrdered || !wantsLast && call.node.configuration.streams.isOrdered(stream) {
             let count = call.node.configuration.streams.orderedCount(of: entries, in: stream, call.node.cluster)
             if count < entries.count { call.lookAgain(at: stream.cells.key) }

@@ -22,7 +22,8 @@ enum ReferencePolicy {
         }
     }
 
-    /// Whether the entries with this id may be removed.
+    /// Whether the entries with this id may be removed. With DELREF, this also removes the id from each group's pending
+    /// entries.
     func releases(_ id: StreamID, _ entries: [StreamEntry], _ groups: [GroupHandle]) -> Bool {
         if self == .delete { for group in groups { group.acknowledge(id) } }
         return self != .onlyAcknowledged
@@ -40,7 +41,7 @@ struct StreamTrim {
     private var isApproximate = false
     private var limit: Int?
     private var policy: ReferencePolicy?
-    /// XADD only.
+    /// `makesStream`, `wanted` and `idempotence` apply only to XADD. NOMKSTREAM clears `makesStream`.
     private(set) var makesStream = true
     private(set) var wanted = WantedID.next
     private(set) var idempotence: IdempotenceOption?
@@ -107,7 +108,7 @@ struct StreamTrim {
         if case .length(let length) = bound { stream.length >= length } else { bound != nil }
     }
 
-    /// Call before the command writes anything.
+    /// Requests the memory for the trim. Call before the command writes anything.
     func requireMemory(toTrim stream: StreamHandle, _ call: borrowing Invocation) throws(CommandError) {
         guard stream.cells.count > Invocation.ungrantedArgumentsMax else { return }
         try call.requireMemory(toChangeEntries: excess(of: stream, call.node).count)

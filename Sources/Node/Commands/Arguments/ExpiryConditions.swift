@@ -26,7 +26,7 @@ public struct ExpiryConditions: OptionSet, Sendable {
             } else if arguments.isWord(index, "lt") {
                 conditions.insert(.onlyIfEarlier)
             } else {
-                // Redis prints it as a C string.
+                // Cut the option at its first NUL byte, because Redis prints it as a C string.
                 let word = arguments[index]
                 throw .built("ERR Unsupported option \(word.slice(0, word.firstIndex(of: 0) ?? word.count).string)")
             }
@@ -53,7 +53,7 @@ public struct ExpiryConditions: OptionSet, Sendable {
         }
     }
 
-    /// A missing deadline counts as infinite.
+    /// Whether the conditions let `deadline` replace `present`. Nil means no TTL, which counts as an infinite deadline.
     public func allow(_ deadline: Int64, after present: Int64?) -> Bool {
         if contains(.onlyIfNone), present != nil { return false }
         if contains(.onlyIfSome), present == nil { return false }

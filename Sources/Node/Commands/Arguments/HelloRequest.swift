@@ -38,7 +38,8 @@ public struct HelloRequest {
         }
     }
 
-    /// Call once the client is authenticated.
+    /// Sets the client's name and protocol version, and writes HELLO's reply. Call only after the client is
+    /// authenticated.
     public func apply(to session: inout Session, _ reply: inout ReplyWriter, mode: String, role: String?) {
         if let name { session.name = name.array }
         if let version { reply.protocolVersion = version }

@@ -21,7 +21,8 @@ public struct Serving {
 }
 
 extension Invocation {
-    /// Blocks the client. `command` is what to run when the keys change, if it differs from the original call.
+    /// Blocks the client on the keys at these argument indexes. In a transaction it replies null instead, and in a
+    /// rerun it does nothing. `command` is what to run when the keys change, if it differs from the original call.
     public mutating func block(
         on keys: Range<Int>, _ type: ValueType, timeoutMilliseconds: Int64, destination: Int? = nil,
         running command: Transaction? = nil

@@ -17,7 +17,8 @@ extension CommandReach {
 }
 
 extension Arguments {
-    /// The index of the last such option of XREAD or XREADGROUP. A group or a consumer may have the name of an option.
+    /// The argument index of the last occurrence of the option `word` in XREAD or XREADGROUP; nil if absent. The names
+    /// after GROUP are skipped, because a group or a consumer may be named like an option.
     public func streamOption(_ word: StaticString) -> Int? {
         let end = streamKeys.lowerBound - 1
         var found: Int?
@@ -29,12 +30,13 @@ extension Arguments {
         return found
     }
 
-    /// The destination of MOVE or COPY. The handler rejects an invalid one.
+    /// The destination database of MOVE or COPY. Nil if there is none, or if it is invalid, which the handler rejects.
     public func otherDatabase(for reach: CommandReach) -> Int? {
         namedDatabase(for: reach).flatMap { $0 < Limits.databasesMax ? $0 : nil }
     }
 
-    /// The destination of MOVE or COPY on a Redis server, which may have more databases than a2.
+    /// The destination database of MOVE or COPY without a2's upper limit, because a Redis server may have more
+    /// databases.
     public func namedDatabase(for reach: CommandReach) -> Int? {
         func number(at index: Int) -> Int? { self[index].canonicalInteger.flatMap { $0 >= 0 ? Int($0) : nil } }
         if reach == .move { return number(at: 2) }
@@ -60,7 +62,7 @@ extension ByteView {
     /// The bytes with which every match of this glob pattern begins.
     public var literalPrefix: ByteView { slice(0, raw.firstIndex { "*?[\\".utf8.contains($0) } ?? count) }
 
-    /// Whether every node of a spread cluster holds the key with this name.
+    /// Whether this key has the hash tag {a2}, so that every node of a spread cluster holds it.
     public var isSharedKey: Bool { Slots.tag(of: self) == ByteView("a2") }
 }
 

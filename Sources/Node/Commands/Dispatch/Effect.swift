@@ -43,7 +43,8 @@ open class Walk {
     /// Nil for all partitions.
     public private(set) var covered: PartitionSet?
 
-    /// The cold values that the next visit needs. Unless its caller fetches them, that visit waits for the disk.
+    /// The cold values that the next visit needs. Unless the walk's caller fetches them first, that visit waits for the
+    /// disk.
     public var wantedValues: ColdRequest?
     public var fetch: ColdFetch?
     /// The time that the walk's command has taken so far, if it is added to the statistics only at the end; otherwise
@@ -55,7 +56,8 @@ open class Walk {
     /// Processes about `bucketsMax` buckets of the locked partition and sets `partition` to the one to visit next.
     open func visit(_ partition: inout PartitionVisit) {}
 
-    /// Moves past a partition without its lock, if `ParkedPartitions` has all that the walk needs.
+    /// Tries to move past the current partition without its lock, using its summary in `ParkedPartitions`. Returns
+    /// whether it did.
     open func passParked() -> Bool { false }
 
     /// Writes the reply once `partition` is nil.
@@ -68,7 +70,7 @@ open class Walk {
         partition = (min(first, partitionCount)..<partitionCount).first { covered?.contains($0) ?? true }
     }
 
-    /// Call before the first visit. Nil visits all partitions.
+    /// Restricts the walk to the partitions in `scope`; nil means all. Call before the first visit.
     public func limited(to scope: PartitionSet?) -> Self {
         covered = scope
         if let at = partition { move(to: at) }

@@ -37,7 +37,7 @@ public enum HostRequest {
     case save(SaveRequest)
     /// BGSAVE CANCEL.
     case cancelSave
-    /// The command has not finished: it runs again once the target has answered.
+    /// MIGRATE. The command has not finished: it runs again once the target server has answered.
     indirect case migrate(KeyMigrationRequest)
     /// A2.EXPORT KEYSPACE with a piece. Only the runner of that keyspace gets it.
     case exportKeyspace(id: Int64, piece: Int64)
@@ -101,7 +101,8 @@ public enum SaveRequest: Sendable {
     case andWait
 }
 
-/// A server request inside a transaction. The rest of EXEC's reply is held back until the request is answered.
+/// A server request inside a transaction. `following` is the part of EXEC's reply up to the next request, and is held
+/// back until this request is answered.
 public struct OrderedRequest {
     public let request: HostRequest
     public let following: [UInt8]

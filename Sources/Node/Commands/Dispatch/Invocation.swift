@@ -26,7 +26,8 @@ public struct Invocation: ~Copyable {
     public var scriptState: Unmanaged<ScriptState>?
     /// Set when the command is rerun for a blocked client.
     public var serving: UnsafeMutablePointer<Serving>?
-    /// The hash of the first key, if the executor has already computed it.
+    /// The hash of the first key. Valid only if `firstKeyPartition` is not negative, which means that the executor has
+    /// computed both.
     public let firstKeyHash: UInt64
     public let firstKeyPartition: Int
 
@@ -69,13 +70,14 @@ public struct Invocation: ~Copyable {
     @inline(__always)
     public var nowMilliseconds: Int64 { context.pointee.wallMilliseconds }
 
-    /// The deadline that a command's time argument 0 means: now if it is relative, and otherwise the Unix epoch.
+    /// The time that a command's time argument counts from: now if it is relative, and otherwise the Unix epoch on this
+    /// executor's clock.
     @inline(__always)
     public func timeOrigin(isRelative: Bool) -> Int64 {
         isRelative ? nowMilliseconds : context.pointee.clockOffsetMilliseconds
     }
 
-    /// A deadline as a reply states it.
+    /// Converts a deadline for a reply: to the milliseconds left if `isRelative`, and otherwise to Unix milliseconds.
     public func milliseconds(until deadline: Int64, isRelative: Bool) -> Int64 {
         let (difference, overflow) = deadline.subtractingReportingOverflow(timeOrigin(isRelative: isRelative))
         return overflow ? max(deadline, 0) : max(difference, 0)
@@ -112,7 +114,7 @@ public struct Invocation: ~Copyable {
 
     public func randomWord() -> UInt64 { context.pointee.random.next() }
 
-    /// Listeners get it after the commit.
+    /// Queues an announcement, which listeners receive after the commit.
     public func announce(_ announcement: Announcement) { context.pointee.announcements.append(announcement) }
 
     /// Emits a keyspace notification for the key at an argument index.

@@ -10,9 +10,9 @@ import A2NodeState
 extension Invocation {
     /// The working memory for each element that is written or removed: its entry in the draft, and its record.
     private static var bytesPerWrittenElement: Int { 256 }
-    /// The same for an element that is copied to an array of its own, to be sorted.
+    /// The working memory for each element that is copied to an array of its own, to be sorted.
     private static var bytesPerListedElement: Int { 128 }
-    /// The same for an entry of a stream that is listed, and then changed with a record for each of its cells.
+    /// The working memory for each stream entry that is listed, and then changed with a record for each of its cells.
     private static var bytesPerChangedEntry: Int { 640 }
     /// The estimated memory for each key that a blocked client waits for.
     private static var bytesPerAwaitedKey: Int { 512 }
@@ -69,7 +69,7 @@ extension Invocation {
         try requireGrant(bytes: temporaryBytes)
     }
 
-    /// For new elements that have `bytes` together.
+    /// Requests the log space and the memory to write `count` new elements of `bytes` in total.
     public func requireMemory(toWrite count: Int, bytes: Int) throws(CommandError) {
         try requireLogSpace(bytes: bytes + 8 * count)
         try requireGrant(toWrite: count, bytes: bytes)
@@ -79,12 +79,12 @@ extension Invocation {
         try requireGrant(bytes: count * Self.bytesPerWrittenElement + 4 * bytes)
     }
 
-    /// For copies of elements that have `bytes` together.
+    /// Requests the memory to copy `count` elements of `bytes` in total.
     public func requireMemory(toList count: Int, bytes: Int) throws(CommandError) {
         try requireGrant(bytes: count * Self.bytesPerListedElement + 2 * bytes)
     }
 
-    /// For elements that get a record each.
+    /// Requests the memory to remove `count` elements, with one record for each.
     @inline(__always)
     public func requireMemory(toRemove count: Int, from collection: CollectionHandle) throws(CommandError) {
         guard count > 64 else { return }
@@ -106,14 +106,14 @@ extension Invocation {
             for: purpose)
     }
 
-    /// For entries of a stream that are removed, claimed or released, and with them their pending entries.
+    /// Requests the memory to remove, claim or release `count` stream entries, together with their pending entries.
     @inline(__always)
     public func requireMemory(toChangeEntries count: Int) throws(CommandError) {
         if count > 64 { try requireGrant(bytes: count * Self.bytesPerChangedEntry, for: purpose) }
     }
 
-    /// Returns how many of `wanted` elements the command may take. A blocked client is served by the write of another,
-    /// which its lack of memory must not fail, so it gets fewer elements instead of OOM.
+    /// Calls `memory` and returns how many of `wanted` elements the command may take. A blocked client is served during
+    /// another client's write, which must not fail, so it gets at most 64 elements instead of OOM.
     @inline(__always)
     public func count(upTo wanted: Int, requiring memory: () throws(CommandError) -> Void) throws(CommandError) -> Int {
         do { try memory() } catch {
@@ -123,7 +123,8 @@ extension Invocation {
         return wanted
     }
 
-    /// How many of `wanted` pending entries this command may write. Each stores its group and consumer names.
+    /// Requests memory for `wanted` pending entries, and returns how many the command may write. Each stores its group
+    /// and consumer names, which take `nameBytes`.
     public func grantPendingEntries(_ wanted: Int, nameBytes: Int) -> Int {
         let entryBytes = 2 * (nameBytes + Self.bytesPerWrittenElement)
         let ungrantedCount = max(MemoryGrant.ungrantedBytesMax / entryBytes, 1)
@@ -138,8 +139,9 @@ extension Invocation {
 }
 
 extension Node {
-    /// Nil if the log has room for a write of this size. A larger one would get no reply until space is freed.
-    /// A strong keyspace has a log of its own.
+    /// The error for a write that the log has no room for, which would get no reply until space is freed; otherwise
+    /// nil. Writes up to 64 KB always pass. With `isStrong`, the space reserved for the main log does not count,
+    /// because a strong keyspace has a log of its own.
     public func refusal(ofLoggedBytes bytes: Int, isStrong: Bool = false) -> CommandError? {
         guard bytes > 64 << 10, isStrong || backlog.log?.hasReservedSpace(upTo: backlog.end + UInt64(bytes)) == false,
             let freeBytes = persistence.withLock({ $0.diskSpace?.freeBytes }), freeBytes < bytes + bytes / 16

@@ -44,7 +44,7 @@ public enum LinkPolicy: Sendable, Equatable {
     case up
     /// Cuts the direct path, so that the links are tunnelled through a third member.
     case down
-    /// Forbids tunnels too.
+    /// Cuts the direct path like `down`, and also forbids tunnels.
     case block
     /// Delays everything received from the node.
     case delay(milliseconds: Int)

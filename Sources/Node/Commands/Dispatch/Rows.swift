@@ -54,7 +54,8 @@ extension CommandTable {
 }
 
 extension CommandSpec {
-    /// It reads keys that it does not name, which may be CRDT keys as well as strong ones.
+    /// Whether the command only reads, and reads keys that it does not name. These may be CRDT keys as well as strong
+    /// ones.
     public var listsKeys: Bool {
         switch reach {
         case .keysMatching, .randomKey, .scan, .database, .index: !flags.mayWrite

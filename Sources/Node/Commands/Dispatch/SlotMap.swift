@@ -61,7 +61,7 @@ public struct SlotMap {
 }
 
 extension Node {
-    /// The MOVED error that sends a cluster client to a node; nil if that has no address for this client.
+    /// The MOVED error that sends a cluster client to the node `home`; nil if that node has no address for this client.
     public func redirection(ofSlot slot: Int, to home: UInt8, for session: borrowing Session) -> CommandError? {
         let entrance = cluster.withLock {
             $0.peers.lazy.filter { $0.node == home }.compactMap(\.reachableEntrance).first

@@ -6,7 +6,7 @@ import A2NodeState
 import A2RESP
 
 public struct StorePlan {
-    /// Argument indexes.
+    /// The argument indexes of the source keys.
     public private(set) var sources: [Int] = []
     /// Nil if the result cannot be prepared.
     public private(set) var destination: KeyHandle?
@@ -20,7 +20,7 @@ public struct StorePlan {
             if spec.readsValue { sources.append(index) } else { destination = call.key(index) }
         }
         if name.equalsIgnoringCase("sort") {
-            // A pattern may name any key.
+            // SORT's result cannot be prepared if it has a BY or GET pattern, which may name any key.
             if (2..<call.arguments.count).contains(where: {
                 call.arguments[$0].firstIndex(of: UInt8(ascii: "*")) != nil
             }) {
@@ -66,7 +66,8 @@ public struct StorePlan {
         return isCopy ? copyBytes : 2 * copyBytes + (inParts ? 3 * result.sourceBytes : 0)
     }
 
-    /// An upper bound of the elements that are stored.
+    /// Estimates the result's element count and size from above, and gives the size of all sources. All are 0 without a
+    /// `destination`.
     private func result(of call: borrowing Invocation) -> (count: Int, bytes: Int, sourceBytes: Int) {
         guard destination != nil else { return (0, 0, 0) }
         var count = 0

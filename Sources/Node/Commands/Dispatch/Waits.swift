@@ -12,7 +12,7 @@ import Synchronization
 public struct VisibilityWait: Sendable {
     public let token: SessionToken
     public let timeoutMilliseconds: Int64
-    /// The partitions that may still lack a write.
+    /// The partitions in which this node may still lack one of the token's writes.
     public var unconfirmed: PartitionSet
 
     public static let timedOut = CommandError.fixed("TRYAGAIN The writes of the token have not reached this node yet")

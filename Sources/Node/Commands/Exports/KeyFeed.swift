@@ -6,14 +6,14 @@ import A2Base
 import A2Keyspace
 import A2NodeState
 
-/// A key as it is now. Valid only during the call that shows it.
+/// A key in its current state, as the feed passes it to a `show` closure. Valid only during that call.
 public struct FedKey {
     public let key: WaitedKey
     /// The key may not exist.
     public let handle: KeyHandle
     /// Set if only these elements of a collection, and perhaps its deadline, have changed since it was last shown.
     public let changedElements: [[UInt8]]?
-    /// Its partition.
+    /// The key's partition, which is locked.
     public let visit: PartitionVisit
 
     public init(_ key: WaitedKey, _ handle: KeyHandle, in visit: PartitionVisit, changedElements: [[UInt8]]? = nil) {
@@ -28,7 +28,8 @@ public final class KeyFeed {
     /// Runs the closure with a partition locked. The source for a strong keyspace ignores the partition number.
     public typealias Source = (_ partition: Int, (PartitionVisit) -> Void) -> Void
 
-    /// The changed keys. The caller must route the source's writes to this feed. Its filter applies to the walk too.
+    /// The keys that have changed. The caller must route the source's writes to `changes`, whose filter also applies to
+    /// the walk.
     public let changes: ChangeFeed
     public private(set) var walkedCount = 0
     /// The pairs that remain to be walked, in reverse order: the walk is currently in the last one.
@@ -36,7 +37,8 @@ public final class KeyFeed {
     /// The scan position in the current database; nil once the scan has ended and only the `deferred` keys remain.
     private var position: UInt64? = 0
     private var deferred = DeferredColdKeys()
-    /// Keys that the walk has found, and keys that have changed. Each list is of one partition, and is read from its end.
+    /// The keys waiting to be shown: `found` by the walk, or `changed` by writes. Each list has keys of one partition,
+    /// and is read from its end.
     private var found: [WaitedKey] = []
     private var changed: [WaitedKey] = []
     private var changedPartition = 0
@@ -46,7 +48,7 @@ public final class KeyFeed {
     private var dueKeys: [WaitedKey: Int64] = [:]
     private var fetch: ColdFetch?
 
-    /// One step of the walk, which holds a partition for some microseconds.
+    /// The buckets that one step of the walk scans, which holds a partition for some microseconds.
     public static var bucketsPerStep: Int { workLimit(16, small: 1) }
     private static var fetchBytesMax: Int { workLimit(8 << 20, small: 4 << 10) }
 
@@ -123,12 +125,13 @@ public final class KeyFeed {
         return true
     }
 
-    /// Shows a key once more, as for the next slice of a large collection. Its changes stay.
+    /// Shows a key once more, as for the next slice of a large collection. The key's pending changes are not consumed.
     public func readAgain(_ key: WaitedKey, _ source: Source, show: (FedKey) -> Void) {
         read(key, before: [key], source) { show(FedKey(key, $0, in: $1)) }
     }
 
-    /// If the key is cold, it is fetched together with the `upcoming` ones.
+    /// Calls `body` with the key's partition locked. A cold key is first fetched without the lock, together with the
+    /// `upcoming` ones.
     private func read(
         _ key: WaitedKey, before upcoming: [WaitedKey], _ source: Source, _ body: (KeyHandle, PartitionVisit) -> Void
     ) {

@@ -53,7 +53,8 @@ public enum SystemDefinition: CaseIterable, Sendable {
         public let key: WaitedKey
         public let exports: Set<Export>
         public let replacement: Replacement
-        /// Set if the commands need this database, and a server may lack them.
+        /// Set if the commands belong to a Redis module, which a server may lack. It is the database in which they must
+        /// run.
         public var moduleDatabase: Int?
         /// Builds the entries from the members or fields of the row's key.
         fileprivate let list: @Sendable ([(name: [UInt8], value: [UInt8])]) -> [Entry]
@@ -114,19 +115,21 @@ public enum SystemDefinition: CaseIterable, Sendable {
         return row.list(stride(from: 1, to: parts.count, by: 2).map { (parts[$0 - 1], parts[$0]) })
     }
 
-    /// The visit must be of `partition`.
+    /// The entries that this node stores. `visit` must have locked `SystemDefinition.partition`.
     public func entries(in visit: PartitionVisit) -> [Entry] {
         let key = row.key
         return entries(in: key.name.withView { visit.key($0, database: key.database).visible })
     }
 
-    /// The command that defines an entry although its name may be taken, as far as the kind allows that.
+    /// The command that defines an entry even if its name is taken. Kinds that have no REPLACE get the plain
+    /// `creation`.
     public func overwriting(_ entry: Entry) -> [[UInt8]] {
         guard case .flush = row.replacement else { return entry.creation }
         return entry.creation.dropLast() + "REPLACE".commandWords + entry.creation.suffix(1)
     }
 
-    /// The commands that remove what a server has, and should not keep. `former` is nil if that is unknown.
+    /// The commands that clear a server's `former` entries before the `present` ones are created. A kind with a flush
+    /// command removes all entries. `former` is nil if the server's entries are unknown.
     public func removals(from former: [Entry]?, keeping present: [Entry]) -> [[[UInt8]]] {
         switch row.replacement {
         case .flush(let command): [command.commandWords]
@@ -165,7 +168,7 @@ public enum SystemDefinition: CaseIterable, Sendable {
         }
     }
 
-    /// An alias may outlive its index, if they were changed concurrently.
+    /// The aliases whose index exists. An alias may outlive its index, if the two were changed concurrently.
     private static func aliases(_ fields: [(name: [UInt8], value: [UInt8])]) -> [Entry] {
         let names = Set(indexFields(fields, of: .definition).map(\.name))
         return indexFields(fields, of: .alias).filter { names.contains($0.value) }.map {
@@ -194,7 +197,8 @@ public enum SystemDefinition: CaseIterable, Sendable {
 }
 
 extension KeyspaceDefinition {
-    /// Ids and voters are not part of it, because they differ after a correct restore.
+    /// The command that recreates this keyspace. It omits the id and the voters, because they differ after a correct
+    /// restore.
     public var entry: SystemDefinition.Entry {
         var options = "DB \(database)".commandWords
         if scope != .automatic { options += (scope == .local ? "COMMIT LOCAL" : "COMMIT GLOBAL").commandWords }

@@ -21,7 +21,7 @@ extension CollectionHandle {
 }
 
 extension SearchIndex {
-    /// The values at the identifier of each field.
+    /// For each field of the schema, the document's values at that field's hash field name or JSON path.
     func matches(in document: CollectionHandle, memory: RequestMemory) throws(SearchError) -> [[StoredValue]] {
         guard schema.keyType == .json else {
             return schema.fields.map { field in document.field(field.identifier).map { [.string($0)] } ?? [] }
@@ -53,9 +53,11 @@ extension StoredValue {
 final class RowReading {
     fileprivate let keyType: Schema.KeyType
     fileprivate let identifiers: [[UInt8]]
-    /// For JSON. Nil for a name that is neither a field of the schema nor a path.
+    /// The JSON path of each identifier; empty for hashes. Nil for a name that is neither a field of the schema nor a
+    /// path.
     fileprivate let paths: [DocumentPath?]
-    /// FT.SEARCH passes numbers on with all their digits, and FT.AGGREGATE computes with them.
+    /// True for FT.SEARCH, which returns numbers with all their digits; false for FT.AGGREGATE, which computes with
+    /// them.
     fileprivate let keepsDigits: Bool
     fileprivate let firstListedIdentifier: Int?
     fileprivate let memory: RequestMemory

@@ -6,7 +6,9 @@ import A2NodeState
 import A2RESP
 import A2Search
 
-/// Every home removes the definition, so that a client finds it gone on the node that it asks next.
+/// Drops an index and, with DD, its documents. With spread data, each node that runs a part of the command removes the
+/// definition itself instead of waiting for replication, so that the client's next command does not still find the
+/// index.
 final class DropTask: IndexTask {
     private let deletesDocuments: Bool
     /// The keys of the current index part that remain to be deleted. Documents that arrive meanwhile are kept.

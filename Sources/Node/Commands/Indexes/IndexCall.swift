@@ -13,7 +13,7 @@ public final class IndexCall: Equatable {
     /// The command as the other nodes get it.
     public let forwardedWords: [[UInt8]]
 
-    /// On the client's node, after the strong keyspaces have replied.
+    /// Creates the call on the client's node. The strong keyspaces that may have documents must already have replied.
     public init(
         _ command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, protocolVersion: UInt8,
         on node: Node, nowMilliseconds: Int64
@@ -69,7 +69,7 @@ public final class IndexCall: Equatable {
         return IndexWalk(concluding: task, findings: replies)
     }
 
-    /// The reply to the client, from those of all homes and keyspaces. None of these is an error.
+    /// Builds the reply to the client from the replies of all homes and keyspaces, none of which may be an error.
     public func merge(_ replies: [ByteView], randomWord: UInt64) -> [UInt8] {
         var reply = ReplyWriter()
         reply.protocolVersion = task.setting.protocolVersion

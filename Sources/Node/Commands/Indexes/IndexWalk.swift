@@ -74,7 +74,7 @@ class IndexTask {
         }
     }
 
-    /// How often the task has to see each part.
+    /// How many passes the task makes over the parts of the index.
     var passCount: Int { 1 }
     var deadlineMilliseconds: Int64 { .max }
     var removesDefinition: Bool { false }
@@ -82,13 +82,14 @@ class IndexTask {
     /// Processes a slice of an index part that is already up to date. Returns the position at which the pass continues.
     func visit(_ slice: PartSlice, _ visit: PartitionVisit, pass: Int) throws(CommandError) -> Int { slice.end }
 
-    /// Called before each partition of a later pass.
+    /// The order in which a pass after the first visits the partitions. Called before each partition.
     func order(inPass pass: Int) -> PassOrder { .ascending }
 
-    /// The pass has seen all parts of this partition.
+    /// Called when the pass has seen all index parts of this partition.
     func end(partition: Int, pass: Int) {}
 
-    /// Whether the visit has to end, and to be repeated once the tier has read these documents.
+    /// Requests those of the documents that are cold, in `wantedValues`. Returns true if the visit must end, and be
+    /// repeated once the tier has read them.
     final func awaitsColdValues(of keys: @autoclosure () -> [[UInt8]], _ visit: PartitionVisit) -> Bool {
         guard !hasWaited, visit.storeForReadingAhead != nil else { return false }
         var request = ColdRequest(bytesMax: RequestMemory.bytesMin)
@@ -106,10 +107,11 @@ class IndexTask {
     /// Reads what `writeFindings` has written on another node.
     func addFindings(from reader: inout ByteReader) throws(CommandError) {}
 
-    /// Writes nothing if it fails.
+    /// Writes the reply to the client. If it throws, it must have written nothing.
     func writeReply(to reply: inout ReplyWriter, randomWord: UInt64) throws(CommandError) { reply.ok() }
 
-    /// Findings begin with the fingerprint of the definition, from which their form follows.
+    /// Adds the findings in another node's bulk reply. They begin with the fingerprint of the index definition, which
+    /// determines their format; a different fingerprint is an error.
     final func addFindings(inReply reply: ByteView) throws(CommandError) {
         guard let end = reply.firstIndex(of: 10), end + 3 <= reply.count else { throw .indexHasChanged }
         var reader = ByteReader(reply.slice(end + 1, reply.count - end - 3))

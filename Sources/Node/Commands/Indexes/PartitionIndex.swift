@@ -8,7 +8,8 @@ import A2NodeState
 import A2Search
 
 final class PartitionIndex: DerivedIndex {
-    /// An equal definition that is created later takes over the parts, and with them the accounting of their memory.
+    /// The index's definition. An equal definition that is created later takes over the parts, and with them the
+    /// accounting of their memory.
     fileprivate(set) var definition: SearchIndex {
         didSet {
             oldValue.memory.replace(reported, with: IndexMemory.Progress())
@@ -17,14 +18,15 @@ final class PartitionIndex: DerivedIndex {
     }
     /// Ascending by their positions. There is one, unless many documents share the partition.
     private var parts: [IndexPart]
-    /// Where the first reading of all keys continues; nil after it.
+    /// Where the initial scan of the partition's keys continues; nil once it has ended.
     private var scanPosition: UInt64? = 0
-    /// The cold keys that this reading has found. All partitions are read at once, so each keeps few.
+    /// The cold keys that the initial scan has found. All partitions are scanned at the same time, so each keeps few.
     private var deferred = DeferredColdKeys(countMax: 2048)
     /// The dirty keys whose values the tier is reading.
     private(set) var readAhead: (keys: [[UInt8]], fetch: ColdFetch)?
     fileprivate private(set) var earliestDeadlineMilliseconds = Int64.max
-    /// A query may bring a definition that has not reached this node yet, and its parts must outlast that query.
+    /// When a query last used this index. A query may bring a definition that has not reached this node yet, and its
+    /// parts must outlast that query.
     fileprivate var queriedMilliseconds = Int64.min
     /// `DerivedIndex.writeCount` at the last call of `keepUpWithWrites`.
     private var keptUpCount = 0
@@ -42,7 +44,7 @@ final class PartitionIndex: DerivedIndex {
     private static let copySpeedUp = 16
     /// The node's memory is counted again after this much has been indexed.
     private static let uncountedBytesMax = 64 << 10
-    /// Upkeep may have this much in memory for each partition.
+    /// The most bytes of cold values that background indexing reads ahead for each partition.
     private static let readAheadBytesMax = 64 << 10
 
     init(_ definition: SearchIndex, keyCount: Int, seed: UInt64) {
@@ -55,7 +57,7 @@ final class PartitionIndex: DerivedIndex {
 
     deinit { definition.memory.replace(reported, with: IndexMemory.Progress()) }
 
-    /// An empty part has its object, and the headers of its arrays.
+    /// Adds 512 bytes per part, for its object and the headers of its arrays.
     override var footprintBytes: Int { parts.reduce(super.footprintBytes) { $0 + $1.footprintBytes + 512 } }
 
     private var isCurrent: Bool { !hasDirtyKeys && scanPosition == nil && deferred.isEmpty && readAhead == nil }
@@ -95,7 +97,8 @@ final class PartitionIndex: DerivedIndex {
     }
 
     /// Whether indexing must stop before this key for lack of memory. A key that is no longer a document is always
-    /// read, because that frees memory. The index is abandoned unless the node evicts or spills, which soon makes room.
+    /// read, because that frees memory. On a stop, the key stays dirty, and the index is abandoned unless the node
+    /// evicts or spills, which soon makes room.
     private func stops(before key: [UInt8], in visit: PartitionVisit, on node: Node) -> Bool {
         guard node.memory.roomForIndexesBytes < 0,
             key.withView({ visit.key($0, database: Self.database).type }) == definition.documentType
@@ -166,7 +169,7 @@ final class PartitionIndex: DerivedIndex {
         if let store, !coldKeys.isEmpty { readAhead = (coldKeys, store.beginFetch(request) {}) }
     }
 
-    /// Returns about how many bytes it has indexed.
+    /// Indexes one key anew. Returns the work done, as an approximate number of bytes indexed.
     private func update(_ name: [UInt8], in visit: PartitionVisit, _ reading: Reading) -> Int {
         name.withView { name in
             let position = Int(UInt32(truncatingIfNeeded: visit.hash(of: name)))
@@ -186,7 +189,8 @@ final class PartitionIndex: DerivedIndex {
         let key = visit.key(name, database: Self.database)
         guard key.type == definition.documentType, let document = key.peekCollection() else {
             part.remove(key.name)
-            // After a conflict, this value may hide a document until it expires.
+            // Remember the deadline: after a conflict of types, this value may hide a document that appears when the
+            // value expires.
             if !key.isStandalone, let deadline = key.deadlineMilliseconds {
                 part.insertOther(key.name, at: position, deadlineMilliseconds: deadline)
             }
@@ -232,8 +236,9 @@ private struct Reading {
 }
 
 extension Invocation {
-    /// The fields of a key as a query returns them; nil unless it has a prefix and the type of the index, and passes its
-    /// options. It asks no part, so it does not wait for the index to be built.
+    /// The fields of the key at an argument index, as a query returns them. Nil unless the key has one of the index's
+    /// prefixes and its type, and passes its options. This reads the key itself, so it does not wait for the index to
+    /// be built.
     public func fields(ofKey place: Int, in index: SearchIndex) throws(CommandError) -> [(
         name: [UInt8], value: [UInt8]
     )]? {
@@ -290,15 +295,16 @@ extension PartitionVisit {
         return index
     }
 
-    /// A writer's share of indexing. The caller has to end the frame, which has only read.
+    /// Lets a writer index the keys written since the last call. This writes nothing, but the caller must still end the
+    /// frame.
     public func indexWrittenKeys(on node: Node) {
         for case let index as PartitionIndex in indexes.all where hasData && !index.definition.memory.isAbandoned {
             index.keepUpWithWrites(self, on: node)
         }
     }
 
-    /// One slice of background work: it drops the parts of former indexes, and builds and refreshes the others. Returns
-    /// whether more is ready. The caller has to end the frame, which has only read.
+    /// One slice of background work: drops the parts of former indexes, and builds and refreshes the others. Returns
+    /// whether more work is ready. This writes nothing, but the caller must still end the frame.
     public func maintainIndexes(on node: Node) -> Bool {
         let generation = hasData && !node.isLoading ? node.indexes.generation : 0
         if generation == 0, indexes.isEmpty { return false }

@@ -11,7 +11,7 @@ final class QueryTask: IndexTask {
     private let run: QueryRun
     private let reading: RowReading
     private let user: [UInt8]
-    /// The result takes one of these forms: for a client, for a cursor, or for another node.
+    /// The result is collected in `page` for a client, in `cursorRows` for a cursor, or in `findings` for another node.
     private var page: ResultPage?
     private var cursorRows: [Row] = []
     private var cursorBytes = 0
@@ -109,7 +109,8 @@ final class QueryTask: IndexTask {
 }
 
 extension Node {
-    /// The settings for queries, as options that the client's own override. Other nodes get them with the query.
+    /// This node's default DIALECT and TIMEOUT, as query options that the client's options override. Other nodes get
+    /// them with the query.
     var queryDefaults: [[UInt8]] {
         let settings = settings
         let dialect = settings.integer(.searchDefaultDialect)
@@ -214,7 +215,7 @@ private final class ResultPage {
 }
 
 extension Value {
-    /// The first byte says whether it is a number.
+    /// The value as WITHSORTKEYS reports it: prefixed with "#" for a number, and with "$" otherwise.
     fileprivate var sortKeyText: [UInt8]? {
         if case .number = self { text.map { "#".utf8 + $0 } } else { text.map { "$".utf8 + $0 } }
     }

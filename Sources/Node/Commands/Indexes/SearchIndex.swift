@@ -6,7 +6,7 @@ import A2Keyspace
 import A2NodeState
 import A2Search
 
-/// Its bytes are the arguments of FT.CREATE, so every node reads them with the parser of that command.
+/// An index is stored as the arguments of its FT.CREATE, so every node reads it with the parser of that command.
 public final class SearchIndex: StoredIndex, @unchecked Sendable {
     let schema: Schema
     let rules: DocumentRules?
@@ -18,7 +18,7 @@ public final class SearchIndex: StoredIndex, @unchecked Sendable {
 
     private static let bytesMax = 1 << 20
 
-    /// Whether these arguments of FT.CREATE differ from its own at most in their spelling and in defaults.
+    /// Whether the FT.CREATE arguments `other` differ from this index's arguments at most in spelling and in defaults.
     public func hasSameSchema(as other: [[UInt8]]) -> Bool { words == other || schema == (try? Schema(words: other)) }
 
     public init(name: [UInt8], words: [[UInt8]]) throws(CommandError) {
@@ -100,7 +100,7 @@ public struct StoredIndexes {
         self.hash = hash
     }
 
-    /// Nil removes the field. Call `publish` after the last change.
+    /// Sets one field of the hash; nil removes it. Call `publish` after the last change.
     public func set(_ kind: IndexRegistry.FieldKind, named name: [UInt8], to value: [UInt8]?) {
         ([kind.rawValue] + name).withView { field in
             guard let value else {
@@ -120,7 +120,7 @@ public struct StoredIndexes {
         publish()
     }
 
-    /// Shows the stored definitions to the node's threads.
+    /// Publishes the stored definitions to the node's threads.
     func publish() {
         let known = registry.contents
         var contents = IndexRegistry.Contents()
@@ -142,7 +142,7 @@ public struct StoredIndexes {
             }
         }
         contents.indexes.sort { $0.name.lexicographicallyPrecedes($1.name) }
-        // One region may add an alias while another drops the index.
+        // Ignore aliases without an index: one region may add an alias while another drops the index.
         let names = Set(contents.indexes.map(\.name))
         contents.aliases = contents.aliases.filter { names.contains($0.value) }
         registry.adopt(contents)
@@ -154,14 +154,15 @@ extension Invocation {
         StoredIndexes(node.indexes, hash: systemKey(named: IndexRegistry.key, database: StoredUsers.database))
     }
 
-    /// The caller holds `StoredUsers.partition`.
+    /// Publishes the stored index definitions to the node's threads. The caller holds `StoredUsers.partition`.
     public func readIndexes() {
         if partitions[StoredIndexes.partition].pointee.databaseCount > StoredUsers.database { storedIndexes.publish() }
     }
 }
 
 extension IndexRegistry {
-    /// Only one database has indexes.
+    /// The index with this name or alias. Nil if there is none, or if the session is not in the one database that has
+    /// indexes.
     public func index(_ name: ByteView, for session: borrowing Session) -> SearchIndex? {
         session.database == DerivedIndex.database ? contents.index(namedOrAliased: name.array) as? SearchIndex : nil
     }

@@ -15,7 +15,7 @@ final class SpellingTask: IndexTask {
     /// For each word of the query, how many documents have the words that are near it.
     private var counts: [[[UInt8]: Int]]
     private var footprintBytes = 0
-    /// One for each word that `prepareReply` has seen; nil for a correct one.
+    /// The suggestions for each query word that `prepareReply` has processed; nil for a correctly spelled word.
     private var suggestions: [[Suggestion]?] = []
 
     init(

@@ -6,7 +6,7 @@ import A2NodeState
 public final class LibraryLoader {
     private struct Loaded {
         let field: String
-        /// By function name in lower case. Nil while the library is not loaded.
+        /// The functions' references in the Lua state, by lowercase name. Nil while the library is not loaded.
         var numbers: [String: Int32]?
         /// How often loading exceeded the time allowed on an event loop.
         var interruptions = 0
@@ -28,7 +28,7 @@ public final class LibraryLoader {
     private static let interruptionsMax = 3
     /// Bounded because a library's error can contain any of its values, and the catalog stores it.
     private static let failureBytesMax = 1024
-    /// The client never sees this error: the executor rolls the command back.
+    /// The error of an interrupted load. The client never sees it, because the executor rolls the command back.
     private static let interrupted = CommandError.fixed("ERR Loading a library was interrupted")
 
     init(_ state: OpaquePointer, _ host: ScriptHost, _ node: Node, memoryBytesMax: Int) {
@@ -80,7 +80,7 @@ public final class LibraryLoader {
         do { registered = try runStored(library).numbers } catch {
             throw .built("ERR \(library.source.doesNotLoad(error))")
         }
-        // Only the catalog's functions count against the node's limit, so no others are kept.
+        // Keep only the functions that the catalog lists, because only those count against the node's limit.
         var numbers: [String: Int32] = [:]
         for name in library.functions.map(\.foldedName) { numbers[name] = registered.removeValue(forKey: name) }
         forget(registered)
@@ -139,7 +139,7 @@ public final class LibraryLoader {
         }
     }
 
-    /// The caller owns the functions.
+    /// Runs a library's source and returns the functions that it registers. The caller must keep them or `forget` them.
     private func run(_ library: LibraryText) throws(CommandError) -> Registration {
         unloadIfCrowded()
         var failure = a2_script_bytes(start: nil, count: 0)
@@ -162,7 +162,8 @@ public final class LibraryLoader {
 
     // MARK: memory
 
-    /// One library's variables must not starve scripts and other libraries of memory. The next call reloads it.
+    /// Unloads all libraries if Lua uses more than half of its memory limit after a collection, so that one library's
+    /// variables cannot starve scripts and other libraries. A library is reloaded at its next call.
     public func unloadIfCrowded() {
         guard a2_script_memory(state) > memoryBytesMax / 2 else { return }
         a2_script_collect(state)

@@ -38,7 +38,7 @@ public struct ScriptCall {
 
     public var kind: ScriptKind { if case .function = source { .function } else { .script } }
 
-    /// Passes the script's name as used in error messages.
+    /// Calls `body` with the script's name as error messages show it: its SHA-1, or the function's name.
     @inline(__always)
     func withName<Result>(_ arguments: Arguments, _ body: (ByteView) -> Result) -> Result {
         guard case .text(let hash) = source else { return body(arguments[1]) }

@@ -23,7 +23,7 @@ open class ScriptHost {
     open var isInterrupted: Bool { false }
     /// Interrupts the command so that the script thread runs it. False if this thread has to run it.
     open func handOver() -> Bool { false }
-    /// Loading a library has its own time limit.
+    /// Called when loading a library begins and ends, because loading has its own time limit.
     open func setLoading(_ isLoading: Bool) {}
     /// `os.clock`.
     open func clockSeconds() -> Double { 0 }
@@ -63,8 +63,9 @@ struct Registration {
     private(set) var numbers: [String: Int32] = [:]
     private var bytesLeft: Int
 
-    /// Lua stores a shared description once, so its memory limit does not cover the per-function copies. This limit
-    /// depends on no setting, so that all nodes agree on it.
+    /// Limits the total size of the functions' names and descriptions. Lua stores a shared description once, so its own
+    /// memory limit does not cover the per-function copies. The limit depends on no setting, so that all nodes agree on
+    /// it.
     init(textBytes: Int) { bytesLeft = (8 << 20) + 2 * textBytes }
 
     /// Returns an error message if the function is rejected.

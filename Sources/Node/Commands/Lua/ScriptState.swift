@@ -14,7 +14,7 @@ public final class ScriptState {
     private let state: OpaquePointer
     /// The Lua state holds an unretained pointer to it.
     private let host: ScriptHost
-    /// Each with the `ScriptStore.generation` at which it was last known to exist.
+    /// The compiled scripts, each with the `ScriptStore.generation` at which it was last known to exist.
     private var scripts: [ScriptHash: (code: CompiledCode, generation: UInt64)] = [:]
     public let libraries: LibraryLoader
 

@@ -42,8 +42,8 @@ extension Invocation {
         try collectionToFill(of: key(index), type)
     }
 
-    /// Peers, snapshots and digests hash the key name once per element. This bounds the work that one small request can
-    /// cause them.
+    /// Throws if a key name above 1 KB, multiplied by the number of elements written, exceeds 1 GB. Peers, snapshots
+    /// and digests hash the name once per element, so one small request could otherwise cause them unbounded work.
     @inline(always)
     public func requireShortName(at index: Int, writes: @autoclosure () -> Int) throws(CommandError) {
         let nameBytes = arguments[index].count

@@ -35,7 +35,7 @@ extension KeyHandle {
         }
     }
 
-    /// The key must exist.
+    /// The name that OBJECT ENCODING reports. The key must exist.
     public func encodingName(isRaw: Bool, _ thresholds: EncodingThresholds) -> StaticString {
         if let collection = peekCollection() { return collection.encodingName(thresholds) }
         if encodedInteger(isRaw: isRaw) != nil { return "int" }

@@ -49,7 +49,7 @@ extension CollectionHandle {
         }
     }
 
-    /// Skips a field that has already expired.
+    /// Sets a hash field unless its deadline has already passed. A deadline of 0 means none.
     private func setField(_ name: ByteView, _ value: ByteView, deadline: Int64) {
         if deadline > 0, deadline <= key.nowMilliseconds { return }
         elementToChange(name).set(.bytes(value), deadline: deadline > 0 ? .at(milliseconds: deadline) : .none)
@@ -80,7 +80,8 @@ extension KeyHandle {
         return true
     }
 
-    /// Adds the parts to the key's collection of that type.
+    /// Adds the parts to the key's collection of that type, creating it if needed. False if the key cannot take that
+    /// type.
     public func extend(_ type: ValueType, with parts: ByteView, partsPerElement: Int) -> Bool {
         openDraft()
         guard let collection = makeCollection(type) else { return false }

@@ -9,7 +9,7 @@ import A2RESP
 extension Invocation {
     public var usersKey: KeyHandle { key(named: StoredUsers.key).inDatabase(StoredUsers.database) }
 
-    /// Loads the stored users into the node's directory. The caller holds `StoredUsers.partition`.
+    /// Loads the stored users into the node's user registry. The caller holds `StoredUsers.partition`.
     public func readUsers() {
         guard !node.users.areLocal,
             node.partitions[StoredUsers.partition].pointee.databaseCount > StoredUsers.database
@@ -30,7 +30,7 @@ extension Invocation {
         if node.cluster.records.adopt(ClusterRecords(reading: recordsKey)) { node.process.onRecordsChange() }
     }
 
-    /// The caller holds `StoredCode.partition`.
+    /// The system key that stores the scripts or the libraries. The caller holds `StoredCode.partition`.
     public func key(_ code: StoredCode) -> KeyHandle { systemKey(named: code.key, database: StoredCode.database) }
 
     /// The text stored by SCRIPT LOAD on any node.

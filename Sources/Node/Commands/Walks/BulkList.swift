@@ -12,12 +12,13 @@ public final class BulkList {
     private var blocks: [CountedBlock] = []
     private var byteCount = 0
     private let grant: MemoryGrant?
-    /// Set once the list has got no memory. It is then incomplete, and the command has to reply with this.
+    /// Set once a request for memory has been refused. The list is then incomplete, and the command must reply with
+    /// this error.
     public private(set) var failure: CommandError?
 
     private static let blockBytes = 64 * 1024
 
-    /// Without `node`, the caller bounds the size.
+    /// With `node`, the list requests a memory grant as it grows. Without it, the caller must bound the size.
     public init(grantedBy node: Node? = nil) { grant = node.map { MemoryGrant(on: $0) } }
 
     deinit {
@@ -91,7 +92,8 @@ extension PartitionVisit {
 }
 
 extension Invocation {
-    /// Nil for all keys.
+    /// The keys that this command may list, given the user's ACL and the keys that a conversion hides. Nil means all
+    /// keys.
     public var listableKeys: ListableKeys? { withoutHiddenKeys(session.access?.listableKeys(command, arguments)) }
 
     /// The converted keyspaces whose keys are strong, as seen by the node to which the client is connected.

@@ -1,8 +1,8 @@
 /// The process that made a cursor of SCAN, HSCAN, SSCAN or ZSCAN on spread data.
 ///
-/// Each process orders keys by a hash with its own seed, so its positions mean nothing to the next home, or after a
-/// restart. Such a process starts again. The author replaces the lowest bits of the position, to keep cursors below
-/// 2^53, so a call may end only at a position in which those bits are zero.
+/// Each process orders keys by a hash with its own seed, so its positions mean nothing to the partition's next home, or
+/// after a restart. A process that gets another's cursor starts the scan again. The author's mark replaces the lowest
+/// bits of the position, to keep cursors below 2^53, so a call may end only at a position in which those bits are zero.
 import A2Base
 import A2Keyspace
 import A2NodeState

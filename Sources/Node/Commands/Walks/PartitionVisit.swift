@@ -78,7 +78,8 @@ public struct PartitionVisit {
         context.pointee.announcements.append(.flushed(partition: partition.pointee.index))
     }
 
-    /// Visits the live keys from a position to the end of its bucket. Returns the position of the next bucket.
+    /// Visits the live keys from a position to the end of its bucket. Returns the position of the next bucket; nil
+    /// after the last.
     @inline(__always)
     public func visitKeys(_ database: Int, from position: UInt64, _ body: (WalkedKey) -> Void) -> UInt64? {
         partition.pointee.visitKeys(

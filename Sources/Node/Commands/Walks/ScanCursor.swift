@@ -32,7 +32,8 @@ public struct ScanCursor {
 
     public var number: UInt64 { UInt64(partition) << Self.positionBits | position >> (64 - Self.positionBits) }
 
-    /// Nil for an invalid cursor, and for one that has reached the strong keyspaces.
+    /// The partition at which a SCAN continues. Nil for an invalid cursor, and for one that has reached the strong
+    /// keyspaces.
     public static func partition(ofScan arguments: Arguments) -> Int? {
         arguments[1].scanCursor.flatMap { ScanCursor($0) }?.partition
     }
@@ -114,7 +115,8 @@ extension ScanCursor {
         return ScanCursor.partition(ofScan: arguments).map { ($0, options.count) }
     }
 
-    /// The partition at whose start a cursor of SCAN is; nil for any other cursor, and at the end of the scan.
+    /// The partition whose start a SCAN cursor points to; nil for a cursor within a partition, and at the end of the
+    /// scan.
     public static func partition(beginningAt cursor: ByteView) -> Int? {
         guard let cursor = cursor.scanCursor.flatMap({ ScanCursor($0 & ~eraMask) }), cursor.position == 0 else {
             return nil

@@ -7,7 +7,8 @@ public struct KeyCensus {
     public struct Database {
         public var keys = 0
         public var volatileKeys = 0
-        /// The mean deadline over the partitions that have sampled one, and their number of keys.
+        /// The mean deadline, weighted by keys, over the partitions that have sampled one; nil if none has.
+        /// `sampledKeys` is the total weight.
         public private(set) var meanDeadlineMilliseconds: Int64?
         private var sampledKeys = 0
 

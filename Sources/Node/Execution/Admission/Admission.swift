@@ -27,7 +27,8 @@ public enum Route {
 }
 
 public enum WaitReason {
-    /// CLIENT PAUSE, a full log buffer, a reserved partition, a move's switch, or subscribers that have fallen behind.
+    /// CLIENT PAUSE, a full log buffer, a reserved partition, a migration's switch, or subscribers that have fallen
+    /// behind.
     case node
     /// The client's host has sent too many wrong passwords.
     case passwordBrake
@@ -36,7 +37,8 @@ public enum WaitReason {
 }
 
 public enum Caller {
-    /// The conditions are nil where the command cannot wait: on the script thread and in the simulator.
+    /// A client's command. The conditions are nil where the command cannot wait: on the script thread and in the
+    /// simulator.
     case client(protocolVersion: UInt8, LoopConditions?)
     /// The command was admitted earlier, when it was queued or began to block. Permissions may have changed since.
     case exec, blockedClient
@@ -48,7 +50,7 @@ public enum Caller {
 public struct LoopConditions {
     public enum Pause: Sendable { case off, writes, all }
 
-    /// There was no memory for an argument of this command.
+    /// The error to reply with if there was no memory for an argument of this command.
     public var refusal: CommandError?
     /// Partitions that another thread holds for long; nil if no thread has a reservation.
     public var reserved: PartitionSet?
@@ -62,7 +64,7 @@ public struct LoopConditions {
     public var routes: RouteTable?
     /// The node was loading when the loop read its routes.
     public var wasLoading = false
-    /// Nil unless a move from Redis may concern the command.
+    /// Nil unless a migration from Redis may concern the command.
     public var migration: MigrationView?
 
     public init() {}
@@ -128,8 +130,9 @@ struct Admission {
 
     private var isFlush: Bool { command.pointee.reach == .flushAll || command.pointee.reach == .flushDatabase }
 
-    /// A flush empties one keyspace after the other, and the CRDT keys last. Once it has begun, its error must not be
-    /// one of those that promise that nothing has changed.
+    /// The route that rejects a command with `error`. A flush empties one strong keyspace after the other, and the CRDT
+    /// keys last. Once it has begun, its error becomes UNCERTAIN, because other errors promise that nothing has
+    /// changed.
     @inline(never)
     private func rejection(_ error: CommandError) -> Route {
         guard session.pointee.strong.gathered?.first?.first == UInt8(ascii: "+"), isFlush else { return .reject(error) }
@@ -227,7 +230,8 @@ struct Admission {
     private func route(
         in keyspaces: KeyspaceMap?, _ loop: LoopConditions?, _ protocolVersion: UInt8, _ isOutOfMemory: () -> Bool
     ) throws(CommandError) -> Route? {
-        // A home does not route a forwarded command again, unless one of its keys may have become strong on the way.
+        // The home node does not route a forwarded command again, unless one of its keys may have become strong on the
+        // way.
         let routes = session.pointee.spread.isHosted && !session.pointee.spread.isRoutedAgain ? nil : loop?.routes
         var topology = Topology(keyspaces: session.pointee.spread.scope == nil ? keyspaces : nil)
         if keyspaces != nil { topology.indexes = node.indexes }
@@ -286,7 +290,7 @@ struct Admission {
             if command.pointee.reach == .kill && node.scripts.isAnyLong || loop == nil && !flags.mayWrite {
                 return last
             }
-            // A flush that cannot finish must not begin with the strong keys.
+            // Check the CRDT part first: a flush that cannot finish must not begin with the strong keys.
             if case .reject = last { return last }
             if routes == nil, isFlush { try checkNode(isOutOfMemory) }
             return try routeToStrongKeys(.gather(all), loop, isOutOfMemory)
@@ -317,7 +321,8 @@ struct Admission {
         guard flags.union(executed?.flags ?? []).mayWrite, !node.admitsPlainly(.write) else { return }
         var gate: WriteGate?
         switch destination {
-        // The Redis source is reachable even before any member could reveal that this directory was rolled back.
+        // Also wait until the node has started: the Redis source is reachable before any member could reveal that this
+        // directory was rolled back.
         case .source: gate = node[gate: .barred] ?? node[gate: .recovery] ?? node[gate: .starting]
         // No check is needed: the owner itself refuses keys that its keyspace has released.
         case .keyspace: return

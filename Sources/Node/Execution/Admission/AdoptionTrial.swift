@@ -12,7 +12,7 @@ struct AdoptionTrial {
 
     init(_ keyspace: Keyspace) {
         id = keyspace.id
-        // No session has this epoch. A session does not know its watched keys, so they are left out.
+        // Use an epoch that no session has, so that watches are ignored: a session does not know its watched keys.
         topology = Topology(keyspaces: KeyspaceMap([keyspace], epoch: -1))
         router = Router(topology, database: 0)
     }

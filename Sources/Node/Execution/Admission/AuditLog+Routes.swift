@@ -5,7 +5,8 @@ import A2NodeState
 import A2RESP
 
 extension AuditLog {
-    /// The client's own node records a command, wherever it runs. `transaction` is what an EXEC has consumed.
+    /// Records a command on the node to which its client is connected, wherever the command runs. For EXEC,
+    /// `transaction` has the commands that it consumed.
     @inline(never)
     public func record(
         _ command: Command.Reference, _ arguments: Arguments, after transaction: Transaction?, route: Route,

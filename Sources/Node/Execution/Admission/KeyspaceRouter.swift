@@ -13,7 +13,8 @@ public struct KeyspaceRouter: ~Copyable {
     /// Whether this executor admits clients' commands itself. If so, a script keeps the map under which it was
     /// admitted; otherwise the map is refreshed for the script's calls.
     private var admitsClients = false
-    /// For each database, the first bytes of its strong keys: the only test that most CRDT commands pay for.
+    /// For each database, a 256-bit set of the bytes with which a strong key can begin. Most CRDT commands need no
+    /// other test.
     private let firstBytes = UnsafeMutablePointer<UInt64>.allocate(capacity: Limits.storedDatabases * 4)
 
     init() { firstBytes.initialize(repeating: 0, count: Limits.storedDatabases * 4) }
@@ -46,7 +47,7 @@ public struct KeyspaceRouter: ~Copyable {
         return mayBeStrong(key, database) && hasKeyspace(key, database)
     }
 
-    /// The map for placing a client's command; nil if it plainly concerns no keyspace.
+    /// The keyspace map with which to route a client's command; nil if a quick test shows that it concerns no keyspace.
     @inline(__always)
     mutating func map(
         for command: Command.Reference?, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, on node: Node
@@ -75,13 +76,14 @@ public struct KeyspaceRouter: ~Copyable {
     /// The epoch of the keyspace map under which the client's command was admitted.
     public var epoch: Int { copy.epoch }
 
-    /// Whether the watched keys may be elsewhere, for a transaction that runs on this executor's partitions.
+    /// Whether EXEC on this executor must fail because the client's WATCH was set elsewhere, or under an older keyspace
+    /// map.
     func hasLostWatch(_ session: UnsafeMutablePointer<Session>) -> Bool {
         guard case .thisNode(let epoch) = session.pointee.watch else { return session.pointee.watch != nil }
         return admitsClients && epoch != copy.epoch
     }
 
-    /// True only where `Router` would find no keyspace.
+    /// A quick, conservative test that the command touches no strong keyspace. After false, `Router` has to decide.
     private func isPlain(_ command: Command.Reference, _ arguments: Arguments, _ database: Int) -> Bool {
         if command.pointee.hasSingleKey {
             return arguments.count <= command.pointee.firstKey
@@ -121,14 +123,16 @@ public struct KeyspaceRouter: ~Copyable {
         }
     }
 
-    /// The place of a transaction is chosen before its scripts run, so it follows only the keys that they name.
+    /// The error for a script that uses a strong key it has not declared. A transaction is routed before its scripts
+    /// run, by the keys that they declare.
     private static var unnamedStrongKey: CommandError {
         .fixed(
             "CROSSKEYSPACE A script without KEYS cannot use strong keys in a transaction, or after it has run for long. It was rolled back: pass its keys in KEYS"
         )
     }
 
-    /// The reason why a script must not call this command, whose arity is valid. `hasKeys`: it has named or used a key.
+    /// Why a script must be interrupted instead of calling this command; nil if it may call it. The arity must be
+    /// valid. `hasKeys` says whether the script has declared or used a key.
     @inline(__always)
     mutating func interruption(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>, hasKeys: Bool,

@@ -41,11 +41,12 @@ public final class RouteTable {
 
     /// False where every command runs on this node.
     public private(set) var isActive = false
-    /// `served`: the partitions that accept clients on this node. `atHome`: those of them whose commands run here at
-    /// once.
+    /// The partitions that accept clients on this node. `atHome` is the subset whose commands run here without
+    /// forwarding.
     public private(set) var served = PartitionSet.all
     public private(set) var atHome = PartitionSet.all
-    /// The homes after all handovers; empty unless `isActive`.
+    /// For each partition, the id of its home after all handovers, or 0 if no holder is in reach. Empty unless
+    /// `isActive`.
     public private(set) var wanted: [UInt8] = []
     public private(set) var view = RoutingView(own: 0, isSpread: false, holders: [], plan: nil)
     public var faults = RoutingFaults.injected
@@ -61,12 +62,12 @@ public final class RouteTable {
     public var hasLostTracking = false
     /// The links of nodes that send no heartbeats, while other nodes are ready to take over their partitions.
     public var silentLinks: [LinkEnd] = []
-    /// The homes in use. While a partition has no holder in reach, its last home.
+    /// For each partition, the id of the home in use. While a partition has no holder in reach, its last home.
     private var homes: [UInt8] = []
     private var changedMilliseconds: [Int64] = []
     /// The partitions whose home has been the same for long enough to send clients there.
     private var steady = PartitionSet()
-    /// By node.
+    /// This loop's link to each node, indexed by node id.
     private var links = [LinkEnd?](repeating: nil, count: 256)
     /// Linked nodes that are shutting down.
     private var stopping: Set<UInt8> = []
@@ -83,7 +84,8 @@ public final class RouteTable {
     /// A timed-out handover is repeated only within this time of its start, so that it ends within
     /// `patienceMilliseconds`.
     private static let repeatMillisecondsMax: Int64 = 2500
-    /// Until the other nodes agree on a new home, MOVED could send a client in a circle. Forwarding cannot.
+    /// How long a partition's home must be unchanged before clients get MOVED. Until the other nodes agree on a new
+    /// home, MOVED could send a client in a circle; forwarding cannot.
     private static let steadyMillisecondsMin: Int64 = 2000
 
     public var isHandingOver: Bool { !handovers.isEmpty }
@@ -192,7 +194,8 @@ public final class RouteTable {
         handovers.removeAll(where: \.partitions.isEmpty)
     }
 
-    /// The partitions that the former home can still serve as well as the next one.
+    /// The partitions of a handover that may stay with the former home: it must still serve them, be linked, not be
+    /// stopping, and be at least as healthy as the next home.
     private func keepable(in handover: Handover) -> PartitionSet {
         guard !faults.contains(.acceptsLaggingHome), isLinked(handover.from), !stopping.contains(handover.from),
             let former = view[handover.from], former.trouble <= (view[handover.to]?.trouble ?? .max)
@@ -230,7 +233,8 @@ public final class RouteTable {
         for handover in handovers {
             switch handover.stage {
             case .draining:
-                // The requests at a silent or stalled node may not end before its link does.
+                // Do not wait for the requests at a silent or stalled node, because they might end only when its link
+                // does.
                 guard let link = link(to: handover.from),
                     handover.isTrial || !isInUse(link, handover.partitions)
                         || view[handover.from]?.isFailing != false,
@@ -249,7 +253,8 @@ public final class RouteTable {
         guard let index = handovers.firstIndex(where: { $0.id == id }), case .askingVersions = handovers[index].stage,
             let link = link(to: handovers[index].to)
         else { return }
-        // The answer lacks a partition that was locked for long.
+        // The answer omits a partition that was locked for long. Treat that as a timeout if the former home can keep
+        // the partition.
         if keepable(in: handovers[index]).array.contains(where: { versions[$0] == nil }) {
             return timeOutHandover(id, now: now)
         }
@@ -260,13 +265,13 @@ public final class RouteTable {
     public func finishHandover(_ id: UInt64, now: Int64) {
         guard let index = handovers.firstIndex(where: { $0.id == id }) else { return }
         let handover = handovers.remove(at: index)
-        // Clients have written during a trial, so a real handover follows it.
+        // A trial changes no home: clients have written during it, so `reconcile` starts a real handover.
         if !handover.isTrial { install(handover.to, for: handover.partitions) }
         reconcile(now: now)
     }
 
-    /// The next home has not caught up in time. Those partitions that the former home cannot keep wait a little longer
-    /// while it is still sending their writes, and then go to the next home all the same.
+    /// Handles a handover whose next home has not caught up in time. The partitions that the former home cannot keep
+    /// wait a little longer while that node is still sending their writes, and then go to the next home anyway.
     public func timeOutHandover(_ id: UInt64, now: Int64) {
         guard let index = handovers.firstIndex(where: { $0.id == id }) else { return }
         let handover = handovers[index]
@@ -291,7 +296,7 @@ public final class RouteTable {
         reconcile(now: now)
     }
 
-    /// The partition's home, if clients may be sent there.
+    /// The partition's home, if it has been unchanged for long enough to redirect clients there; otherwise nil.
     func steadyHome(of partition: Int) -> UInt8? { steady.contains(partition) ? homes[partition] : nil }
 }
 
@@ -303,7 +308,7 @@ public struct RoutingFaults: OptionSet, Sendable {
     public static let skipsHandover = RoutingFaults(rawValue: 1)
     public static let repeatsLostWrites = RoutingFaults(rawValue: 2)
     public static let acceptsLaggingHome = RoutingFaults(rawValue: 4)
-    /// The origin ignores a stopping home's notice that its unanswered requests have not run.
+    /// The forwarding node ignores a stopping home's notice that its unanswered requests have not run.
     public static let omitsEndOfForwarding = RoutingFaults(rawValue: 8)
 }
 

@@ -13,7 +13,7 @@ public enum Destination {
     case thisNode
     /// The home of this slot.
     case slot(Int)
-    /// The node asked, which holds this slot as all do. Quotas spend the share of the node that the client chose.
+    /// A slot that every node holds, so the command runs on the client's node. A quota then spends that node's share.
     case shared(slot: Int)
     /// Each key goes to its own place, and the replies are merged.
     case parts(KeySplit)
@@ -71,7 +71,7 @@ public struct Router {
     private var strong = TouchedKeyspaces()
     private var slots = TouchedSlots()
     private var needsSource = false
-    /// A part of the commands cannot run at the source.
+    /// At least one of the commands cannot run at the migration's source.
     private var needsCluster = false
     private var sourceRefusal: CommandError?
 
@@ -80,7 +80,7 @@ public struct Router {
         self.database = database
     }
 
-    /// For a client's command, which has a valid arity.
+    /// The destination of a client's command. Its arity must be valid.
     public static func destination(
         of command: Command.Reference, _ arguments: Arguments, _ session: borrowing Session, in topology: Topology
     ) -> Destination {
@@ -117,7 +117,7 @@ public struct Router {
         }
     }
 
-    /// The reason why a script on spread data must not call this command.
+    /// The reason why a script on spread data must not call this command; nil if it may.
     static func refusal(
         of command: Command.Reference, _ arguments: Arguments, inScript confinement: SpreadSession.Confinement
     ) -> CommandError? {
@@ -164,7 +164,8 @@ public struct Router {
         }
     }
 
-    /// A watch from before a conversion constrains nothing, because it fails the transaction wherever that runs.
+    /// Adds the place of the client's WATCH. A watch from before a conversion adds nothing, because it fails the
+    /// transaction wherever that runs.
     private mutating func add(_ watch: WatchPlace?) {
         switch watch {
         case .thisNode(let epoch): if epoch == topology.keyspaces?.epoch { strong.note(nil) }
@@ -181,7 +182,7 @@ public struct Router {
 
     var touchesCRDTKeys: Bool { strong.touchesCRDTKeys }
 
-    /// For commands that have to run in one place. Nil if they use no strong key.
+    /// The destination of commands that must all run in one place. Nil if they use no strong key.
     var keyspaceDestination: Destination? { strong.spanned.isEmpty ? strong.destination : .refused(.crossKeyspace) }
 
     private var sourceDestination: Destination? {

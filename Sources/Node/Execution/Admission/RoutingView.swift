@@ -9,8 +9,8 @@ public struct RoutingView: Equatable {
         public var node: UInt8
         public var held: PartitionSet
         public var takingClients: PartitionSet
-        /// The partitions whose copy is not confirmed yet. It admits nothing under a quota, so a confirmed one is a
-        /// better home.
+        /// The partitions whose copy on this holder is not confirmed yet. Such a copy admits nothing under a quota, so
+        /// a confirmed one is a better home.
         public var unconfirmed: PartitionSet
         /// The holder has sent a heartbeat lately.
         public var isResponsive = true
@@ -45,7 +45,7 @@ public struct RoutingView: Equatable {
 
     public var own: UInt8
     public var isSpread: Bool
-    /// With this node, ascending.
+    /// The holders, including this node, ascending by node id.
     public var holders: [Holder]
     public var plan: Placement?
     /// The other members that the failure detector takes to be running, with or without a link.
@@ -72,7 +72,8 @@ public struct RoutingView: Equatable {
             roundTrips[peer.region] = min(roundTrips[peer.region] ?? .max, milliseconds)
         }
         var holders = [Holder(node: node.id, holdings.own)]
-        // After a pause, a loop may run before the peer thread has noticed it.
+        // After the process was paused, a loop may run before the peer thread has noticed the pause, so check the
+        // report's expiry too.
         holders[0].isBehind = report.freshness != .current || now >= report.expiryMilliseconds
         holders[0].isStalled = report.stall != nil
         for peer in peers {

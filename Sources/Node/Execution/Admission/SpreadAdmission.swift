@@ -31,7 +31,7 @@ public struct SpreadAdmission {
             }
             if partitions.intersects(routes.down) { return .reject(.clusterDown) }
             return partitions.isSubset(of: local) ? runHere(partitions, confinement: .noKey) : .forward(destination)
-        // A script on this node has to be killable whatever has happened to the others.
+        // SCRIPT KILL must reach a script on this node even if other nodes are down.
         case .everyHome(.anySucceeds) where node.scripts.isAnyLong || !routes.down.isEmpty: return nil
         case .everyHome, .scan:
             if mayRedirect, node.cluster.routing.listsOwnSlots, command.pointee.spread.isSentToEveryNode { return nil }
@@ -61,7 +61,7 @@ public struct SpreadAdmission {
         let partition = slot / Slots.perPartition
         if local.contains(partition) { return keepsStateAtHome ? .forward(.slot(slot)) : runHere(slot: slot) }
         if routes.down.contains(partition) { return .reject(.clusterDown) }
-        // The client would not repeat its WATCH at the other node.
+        // Do not redirect a client that has a WATCH, because it would not repeat the WATCH at the other node.
         guard mayRedirect, node.cluster.routing.redirects, session.pointee.watch == nil,
             let home = routes.steadyHome(of: partition),
             let moved = node.redirection(ofSlot: slot, to: home, for: session.pointee)

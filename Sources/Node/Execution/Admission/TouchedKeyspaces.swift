@@ -23,7 +23,7 @@ struct TouchedKeyspaces {
         return namesSeveral || touchesCRDTKeys ? .refused(.crossKeyspace) : .keyspace(named)
     }
 
-    /// Whether the keys are in several places, each of which could serve its own.
+    /// Whether the keys are in several places, and each place could serve its own keys if the command were split.
     var isDivisible: Bool { named != nil && !namesUnopened && (namesSeveral || touchesCRDTKeys) }
 
     var refusalOfTransaction: CommandError? {
@@ -33,7 +33,7 @@ struct TouchedKeyspaces {
         )
     }
 
-    /// Nil stands for the CRDT keys.
+    /// Records that a command touches this keyspace. Nil stands for the CRDT keys.
     mutating func note(_ found: Keyspace?) {
         guard let found else {
             touchesCRDTKeys = true

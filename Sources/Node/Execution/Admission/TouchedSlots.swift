@@ -5,7 +5,7 @@ import A2NodeState
 import A2RESP
 
 struct TouchedSlots {
-    /// The one node on which the commands can run together.
+    /// The single destination at which all added commands can run together, or a refusal if there is none.
     private(set) var joined = Destination.thisNode
     private var commandOfOneNode: Command.Reference?
 
@@ -61,7 +61,7 @@ struct TouchedSlots {
         }
     }
 
-    /// For the one command that was added. Outside a transaction it may run on several nodes.
+    /// The destination of a single command that was added. Outside a transaction it may run on several nodes.
     func destination(ofSingle command: Command.Reference, _ arguments: Arguments) -> Destination {
         func scan(from partition: Int?) -> Destination { partition.map { .scan(partition: $0) } ?? .thisNode }
         switch command.pointee.spread {

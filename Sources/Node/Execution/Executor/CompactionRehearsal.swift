@@ -1,5 +1,5 @@
-/// A test mode in which all blocks of a partition move after every command and every frame of a peer. A store that
-/// `spillsAll` gets all eligible values at the same points.
+/// A test mode that moves all memory blocks of a partition after every command and every frame of a peer. If the tier
+/// has `spillsAll` set, all eligible values are spilled at the same points.
 import A2Keyspace
 
 public struct CompactionRehearsal {

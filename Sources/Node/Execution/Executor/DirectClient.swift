@@ -49,7 +49,7 @@ public final class DirectClient<Locking: PartitionLocking> {
     /// Lets the frame of the current `visit` have the writes of several keys.
     public func openDraft() { executor.context.pointee.drafts = true }
 
-    /// Reads the stored source and the users, before any other thread runs.
+    /// Loads the stored users and the followed Redis server. Call before any other thread runs.
     public func loadSystemDatabases() { executor.loadUsers() }
 
     // MARK: Transactions
@@ -62,7 +62,7 @@ public final class DirectClient<Locking: PartitionLocking> {
         executor.startTiming()
     }
 
-    /// Valid while the partition is locked.
+    /// Access to a partition that the transaction has locked; valid until it is unlocked.
     public func held(_ partition: Int) -> PartitionVisit {
         PartitionVisit(partition: executor.partitions[partition], context: executor.context, bucketsMax: .max)
     }
@@ -83,7 +83,8 @@ public final class DirectClient<Locking: PartitionLocking> {
         return bytes.slice(1, bytes.count - 3).string
     }
 
-    /// The frames form a group, which the log replays whole or not at all.
+    /// Commits the transaction and unlocks all partitions. Its frames form a group, which the log replays whole or not
+    /// at all.
     public func commit() {
         executor.commitHeld()
         executor.announceFlush()

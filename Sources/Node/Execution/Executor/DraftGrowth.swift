@@ -21,7 +21,8 @@ struct DraftGrowth {
     /// Excludes the request's own bytes, which already count as client memory.
     init(requestBytes: Int = 0) { bytes = -requestBytes }
 
-    /// Commands that remove or read are neither counted nor rejected, unless they may load cold values.
+    /// Whether a command with these flags can grow the draft's memory, and so is measured and may be rejected. Commands
+    /// that remove or read cannot. On a node with a tier they are measured anyway, because they may load cold values.
     static func counts(_ flags: CommandFlags) -> Bool {
         !flags.isDisjoint(with: [.denyOutOfMemory, .copiesElements]) || flags.contains([.pubsub, .mayReplicate])
     }

@@ -6,7 +6,8 @@ import A2NodeState
 public struct EvictionChooser {
     /// A candidate with less coldness than this is much warmer than the last one chosen, so more samples are taken.
     private var coldnessMin = 0
-    /// The length of the last pause of the background eviction, and what is left of it. A round is due at each tick.
+    /// The length of the last pause of the background eviction, in rounds; `pauseRoundsLeft` is what remains of it. A
+    /// round is due at each tick.
     private var pauseRounds = 0
     private var pauseRoundsLeft = 0
 
@@ -47,7 +48,7 @@ public struct EvictionChooser {
             if sampler.sampledCount >= rounds * samples { break }
         }
         guard let best = sampler.best else { return nil }
-        // The counter of LFU is logarithmic.
+        // Lower the threshold to two thirds for LRU, but not for LFU, whose counter is logarithmic.
         coldnessMin = policy.countsFrequency ? best.coldness : policy.readsAccess ? best.coldness * 2 / 3 : 0
         return best
     }

@@ -7,7 +7,8 @@ import A2Keyspace
 import A2NodeState
 
 extension Executor {
-    /// Locks the partition for one slice. Returns whether the survey has ended.
+    /// Locks the partition for one slice of the survey. Returns true if the survey has ended, or if the partition is
+    /// parked.
     public func advance(_ survey: inout PartitionSurvey, _ partition: Int) -> Bool {
         sliceUnlessParked(of: partition) { survey.advance(partitions[partition], stepsMax: 1024) } ?? true
     }
@@ -20,7 +21,8 @@ extension Executor {
         KeyStates.write(keys, of: partitions[partition].pointee, into: &output)
     }
 
-    /// Adopts and logs the states that win. `winsTie` runs while the partition is locked.
+    /// Merges a peer's states of single keys, and logs those that win. `winsTie` decides whether the peer's state wins
+    /// a tie, and runs while the partition is locked.
     public mutating func adoptKeyStates(
         _ partition: Int, _ states: ByteView, limit: Stamp,
         winsTie: (CellPlace, _ own: KeyState, _ theirs: KeyState) -> Bool

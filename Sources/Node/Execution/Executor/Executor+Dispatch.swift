@@ -22,7 +22,8 @@ extension Executor {
             isOutOfMemory: { isOutOfMemory() }, declaredRules: { declaredRules(of: $0, $1) })
     }
 
-    /// Routes and runs a client's command where it cannot wait. Returns what remains to be done.
+    /// Routes and runs a client's command where it cannot wait. Returns the effect that the caller must still carry
+    /// out.
     public mutating func dispatch(
         _ found: Command.Reference?, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>

@@ -23,10 +23,12 @@ enum Errand {
 
 extension Executor {
     /// Locks partitions while `body` writes into a draft, then commits. If `body` needs others that are locked, it is
-    /// rolled back and retried with them. Returns nil, or the partitions to hand to the script thread.
+    /// rolled back and retried with them. Returns nil when done, or the partitions with which the script thread must
+    /// run the work instead.
     ///
     /// `isOneCommand` says that `body` runs one command with one key. That is atomic without a draft, which would copy
-    /// the value and write it a second time. Only clients that are blocked on a key still need one.
+    /// the value and write it a second time. A draft is then used only if clients are blocked on keys of these
+    /// partitions.
     mutating func runHolding(
         _ named: PartitionSet, isOneCommand: Bool = false, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>,
@@ -35,7 +37,7 @@ extension Executor {
         let mark = reply.pointee.mark
         let database = session.pointee.database
         let version = reply.pointee.protocolVersion
-        // EXEC may have run an AUTH.
+        // Save the user for a rollback, because EXEC may run an AUTH.
         let user = session.pointee.user
         held = partitions.holding(named)
         for round in 1... {
@@ -73,7 +75,7 @@ extension Executor {
         return nil
     }
 
-    /// After this many retries it locks all partitions, so that the next attempt succeeds.
+    /// After this many attempts, `runHolding` locks all partitions, so that the next attempt lacks none.
     private static var roundsMax: Int { 3 }
 
     /// Tries to lock the partition. It never waits, so lock order does not matter.
@@ -86,7 +88,7 @@ extension Executor {
         return true
     }
 
-    /// Tries to lock several partitions, and interrupts the run if one is busy.
+    /// Tries to lock several partitions. If one is busy, sets `interruption` and returns false.
     mutating func take(_ named: PartitionSet) -> Bool {
         var holdsAll = true
         partitions.holding(named).forEach { holdsAll = holdsAll && tryToHold($0) }
@@ -94,7 +96,7 @@ extension Executor {
         return holdsAll
     }
 
-    /// Copying this many takes about 20 ms.
+    /// Copying this many elements takes about 20 ms.
     private static var copiedElementsMax: Int { 16_384 }
 
     /// Whether a command that `copiesElements` would stall this loop's other clients. Its partitions must be locked.
@@ -116,7 +118,7 @@ extension Executor {
         return body()
     }
 
-    /// Reads a fact from the locked partition, or from its summary.
+    /// Returns `locked()` with the partition locked, or `parked` of its summary if the partition is parked.
     @inline(__always)
     func read<Fact>(_ partition: Int, parked: (ParkedPartitions.Summary) -> Fact, locked: () -> Fact) -> Fact {
         while !acquireUnlessParked(partition) {

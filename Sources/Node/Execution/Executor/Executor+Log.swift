@@ -10,8 +10,8 @@ import A2NodeState
 import A2PeerWire
 
 extension Executor {
-    /// A body too large for the ring is stored outside it. `owned` has the same bytes as the body, and saves
-    /// copying them while a partition is locked.
+    /// Appends an entry for the log to the backlog. A body too large for the ring is stored outside it. `owned` has the
+    /// same bytes as the body, and saves copying them while a partition is locked.
     func enter(_ kind: Backlog.Kind, _ head: ByteView, _ body: ByteView, owned: LargeBody? = nil) {
         guard node.backlog.log != nil else { return }
         context.pointee.logEntriesWritten &+= 1

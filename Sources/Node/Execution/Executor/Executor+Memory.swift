@@ -10,7 +10,8 @@ import A2NodeState
 import Synchronization
 
 extension Executor {
-    /// Call after a commit, with the partition locked.
+    /// Reports the partition's memory to the node, and notes whether its indexes need updating. Call after a commit,
+    /// with the partition locked.
     @inline(__always)
     mutating func reportMemory(of index: Int) {
         let partition = partitions[index]
@@ -25,8 +26,8 @@ extension Executor {
         node.memory.endGrant(held: &heldBytes)
     }
 
-    /// For a write with arguments of megabytes, which its frame copies. Nil if the log and the memory have room for it.
-    /// A cache evicts for it.
+    /// Takes a memory grant for a write with megabytes of arguments, which its frame copies, and evicts keys for it if
+    /// allowed. Returns nil if the log and the memory have room, and otherwise the error.
     public mutating func refusal(ofLargeWrite bytes: Int) -> CommandError? {
         if let refusal = node.refusal(ofLoggedBytes: bytes) { return refusal }
         let place = context
@@ -82,7 +83,8 @@ extension Executor {
         notifyListeners()
     }
 
-    /// Frees memory until usage is under the limit. Returns true if nothing can be freed.
+    /// Spills, expires or evicts keys to get under the memory limit. Returns true if writes that need memory must be
+    /// rejected.
     public mutating func isOutOfMemory() -> Bool {
         guard node.memory.limitBytes > 0 else { return false }
         if node.memory.pressure == .full { return true }
@@ -96,7 +98,7 @@ extension Executor {
     }
 
     private mutating func failsToMakeRoom() -> Bool {
-        // Only the primary may remove keys.
+        // While this cluster follows a Redis primary, only that primary may remove keys.
         if node[gate: .following] != nil { return true }
         let policy = node.memory.evictionPolicy
         // A queued read gets here too. An eviction is a write, and would fork the history of a node that is still
@@ -126,8 +128,8 @@ extension Executor {
         return false
     }
 
-    /// Evicts a few keys for data that no client of this node has written: peers' frames, and partitions that it takes.
-    /// Returns whether that has freed memory, so that it is worth repeating at once.
+    /// Evicts a few keys to make room for data that no client of this node has written: peers' frames, and partitions
+    /// that move here. Returns whether that has freed memory, so that it is worth repeating at once.
     public mutating func evictExcess() -> Bool {
         guard node.memory.isFarOverLimit, node.memory.evictionPolicy != .noEviction, takesWrites, !node.memory.canSpill
         else { return false }
@@ -160,7 +162,8 @@ extension Executor {
         node.memory.noteEviction(hasFailed: futileCount == 16)
     }
 
-    /// Returns whether the write may go ahead: there is room now, or more expired keys for the next write to remove.
+    /// Removes expired keys. Returns whether the write may go ahead: there is room now, or there are more expired keys
+    /// for the next write to remove.
     private mutating func freesExpired(canEvict: Bool) -> Bool {
         let now = context.pointee.nowMilliseconds
         for index in expiredSearches.indices where !expiredSearches[index].isPaused(at: now) && takesWrites {
@@ -194,7 +197,7 @@ extension Executor {
         guard partitions[best.partition].pointee.phase.takesClients else { return 0 }
         let before = partitions[best.partition].pointee.usedBytes
         best.evict(from: partitions[best.partition], context)
-        // At once, so that a client who misses the key finds it counted in INFO.
+        // Publish the counters at once, so that a client that misses the key finds the eviction counted in INFO.
         publishCounts()
         commitOne(best.partition)
         if unindexed.contains(best.partition) { indexWrittenKeys(in: best.partition) }

@@ -26,9 +26,9 @@ extension Executor {
         return true
     }
 
-    /// Passes the node's cuts and fences to a partition and settles it. Patches are packed up to `shared` in the same
-    /// step, because only now is the partition's cut known to be as high as the one that the node has announced.
-    /// Returns false if the partition is parked.
+    /// Passes the node's cuts and fences to a partition and settles it. Patches with stamps up to `shared` are packed
+    /// in the same step, because only now is the partition's stable cut known to be as high as the one that the node
+    /// has announced. Returns false, and does nothing, if the partition is parked.
     @discardableResult
     public mutating func adopt(
         _ partition: Int, cut: Stamp, settleCut: Stamp, fences: VersionVector,
@@ -48,9 +48,10 @@ extension Executor {
         return true
     }
 
-    /// Whether the node may write frames of its own accord. The partition must be locked.
+    /// Whether the node may write frames of its own accord in this partition, which must be locked.
     ///
-    /// Like a client's write, they need the clock lease: the clock may have jumped before the gate could close.
+    /// Like a client's write, such frames need the clock lease: the clock may have jumped before the write gate could
+    /// close.
     func mayWrite(in partition: Int) -> Bool {
         partitions[partition].pointee.phase.takesClients && node.shutGate == nil
             && context.pointee.nowMilliseconds < (node.backlog.log?.leaseMilliseconds ?? .max)
@@ -63,7 +64,8 @@ extension Executor {
         return mergeAndRelease(header, records: records, bytes: bytes)
     }
 
-    /// The same, but returns nil if the partition is parked, or has blocked clients and `avoidsWaiters` is set.
+    /// Like `receive`, but returns nil without applying the frame if the partition is parked, or has blocked clients
+    /// and `avoidsWaiters` is set.
     @inline(__always)
     public mutating func receiveUnlessParked(
         _ header: FrameHeader, records: ByteView, bytes: ByteView, avoidsWaiters: Bool = false
@@ -77,7 +79,8 @@ extension Executor {
         return mergeAndRelease(header, records: records, bytes: bytes)
     }
 
-    /// The same for a frame whose cells `stage` has prepared.
+    /// Applies a peer's frame whose cells `stage` has prepared. Returns nil, without applying it, if the partition is
+    /// parked.
     public mutating func receive(
         _ header: FrameHeader, records: ByteView, bytes: ByteView, staged: StagedFrame
     ) -> MergeOutcome? {
@@ -133,7 +136,8 @@ extension Executor {
         }
     }
 
-    /// Writes some of the keys of a repair anew, and ends the repair after the last. Returns whether it has ended.
+    /// Rewrites the next slice of the quarantined keys in `targets`, and ends the repair after the last. Returns
+    /// whether the repair has ended.
     public mutating func repair(_ culprit: Culprit, in index: Int, targets: [Quarantine.Target]) -> Bool {
         guard acquireUnlessParked(index) else { return false }
         defer { locking.release(index) }
@@ -176,7 +180,8 @@ extension Executor {
         }
     }
 
-    /// Returns the budgets that had tokens, or nil if the partition cannot be written now.
+    /// Empties the quota budgets of a partition. Returns those that had tokens, or nil if the partition cannot be
+    /// written now.
     public mutating func emptyBudgets(in index: Int, steadyMilliseconds: Int64) -> [DatabaseKey]? {
         guard acquireUnlessParked(index) else { return nil }
         defer { locking.release(index) }

@@ -32,10 +32,10 @@ extension Executor {
         if partitions[partition].pointee.hasForgottenExpired { enterWhole(partition) }
     }
 
-    /// The cuts that every complete partition has reached, from which the node resumes after a restart.
+    /// The lowest stable cut and settle cut among the complete partitions, from which the node resumes after a restart.
     ///
-    /// The node passes its own cuts to all of these partitions. A higher cut came with a peer's state, and holds only for
-    /// the partition of that state: another one would fold increments that their author has continued since.
+    /// The node passes its own cuts to all of these partitions. A higher cut came with a peer's state, and holds only
+    /// for the partition of that state: another partition would fold increments that their author has continued since.
     public func commonCuts() -> (cut: Stamp, settleCut: Stamp) {
         let reached = (0..<Slots.partitionCount).compactMap { index in
             slice(of: index) {
@@ -107,20 +107,23 @@ extension Executor {
     private static var briefJoinCellsMax: Int { 2048 }
     static var sliceCellsMax: Int { 256 }
 
-    /// Call before the first piece of a state. Nil unless it is the base of an empty partition.
+    /// Prepares to load a state piece by piece; call before its first piece. Nil unless the state will be the base of
+    /// an empty partition.
     public func stageBase(_ partition: Int) -> StagedBase? {
         slice(of: partition) { StagedBase(for: partitions[partition], context.pointee) }
     }
 
-    /// The working memory that a join was refused.
+    /// Thrown when a join is refused the working memory that it needs.
     public struct JoinShortage: Error { public let neededBytes: Int }
 
-    /// Joins a peer's state into the partition. `staged` has loaded the same state. If it throws, nothing has changed.
+    /// Joins a peer's state into the partition. `staged`, if given, must have loaded the same state. A state with
+    /// stamps beyond `limit` is rejected. If this throws, nothing has changed.
     public mutating func join(
         _ partition: Int, state body: LargeBody, staged: StagedBase? = nil, limit: Stamp,
         adoptsOwnWrites: Bool
     ) throws(JoinShortage) -> StateJoinOutcome {
-        // Ask as for a removal, because a state may bring the deletions that a full node is waiting for.
+        // Request the memory with the priority of a removal, because a state may bring the deletions that a full node
+        // is waiting for.
         let grant = MemoryGrant(on: node, for: .removal)
         func require(_ bytes: Int) throws(JoinShortage) {
             do { try grant.grow(to: bytes) } catch { throw JoinShortage(neededBytes: bytes) }
@@ -176,8 +179,9 @@ extension Executor {
         return body()
     }
 
-    /// Joins a peer's state, whose stamps may be ahead, and extends the clock lease before a partition observes them.
-    /// `take` receives the latest stamp that it may accept, initially the end of the current lease.
+    /// Runs the join `take` so that no partition observes a stamp beyond the clock lease. `take` receives the latest
+    /// stamp that it may accept. If the state is ahead of the lease but within `limit`, the lease is extended and
+    /// `take` runs again.
     static func reserving(
         _ log: LogBuffer?, upTo limit: Stamp, _ take: (_ limit: Stamp) -> StateJoinOutcome
     ) -> StateJoinOutcome {

@@ -11,7 +11,8 @@ import A2Keyspace
 import A2NodeState
 
 extension Executor {
-    /// `announce` is called when `ScriptStore.copiedKeys` names the sources. `run` dispatches the command.
+    /// Runs a large COPY, RENAME or STORE in slices. `announce` is called once `ScriptStore.copiedKeys` names the
+    /// sources. `run` dispatches the command itself.
     public mutating func runInParts(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
         announce: () -> Void, run: (inout Self) -> Void
@@ -56,7 +57,8 @@ extension Executor {
         return key.isIn(partitions[index]) ? slice(of: index, body) : body()
     }
 
-    /// Nil if the source is not a collection, or has changed.
+    /// Copies a collection in slices into a prepared result. Nil if the source has changed, or is not a collection that
+    /// can be copied cell by cell, such as a quota or a document.
     private func copy(_ source: KeyHandle, to destination: KeyHandle) -> PreparedStore? {
         guard let (type, count) = lend(source, { source.peekCollection().map { ($0.type, $0.count) } }),
             type != .quota, !type.hasRootCell
@@ -80,7 +82,8 @@ extension Executor {
         return prepared
     }
 
-    /// Nil if the handler fails; it will fail again when run for the client.
+    /// Runs the handler on private copies of the sources, and prepares its result. Nil if a source cannot be copied, or
+    /// if the handler fails, as it will again when run for the client.
     private func compute(_ call: borrowing Invocation, _ sources: [KeyHandle], _ destination: KeyHandle)
         -> PreparedStore?
     {

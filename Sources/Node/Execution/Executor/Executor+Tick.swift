@@ -7,11 +7,12 @@ extension Executor {
     /// Publishes this loop's counters for INFO and picks up changed settings.
     public mutating func publishCounters() {
         samplePace.tick()
-        // A command that was admitted with a grant may have had to wait instead of running.
+        // Release any leftover memory grant: a command that was admitted with one may have had to wait instead of
+        // running.
         endGrant()
         publishCounts()
         node.memory.refresh(&context.pointee.access)
-        // One loop measures for all.
+        // Only the first loop samples the node's statistics, on behalf of all loops.
         if statistics === node.statistics.loops.first { node.sample(nowMilliseconds: context.pointee.nowMilliseconds) }
     }
 

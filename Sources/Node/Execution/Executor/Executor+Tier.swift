@@ -7,7 +7,7 @@ import A2Options
 import A2PeerWire
 
 extension Executor {
-    /// No partition may be locked.
+    /// Moves values to the tier to bring memory down to `level`. No partition may be locked.
     @discardableResult @inline(never)
     public mutating func spill(downTo level: Spiller.Level, waitsForDisk: Bool = false) -> Spiller.Outcome {
         var spiller = exchange(&self.spiller, with: Spiller())
@@ -28,13 +28,14 @@ extension Executor {
         return node.memory.noteSpilling(outcome, nowMilliseconds: context.pointee.wallMilliseconds)
     }
 
-    /// Call after adding data that no admission has seen, with no partition locked.
+    /// Spills values if memory is above the level for writers. Call, with no partition locked, after adding data that
+    /// bypassed `Admission`.
     @inline(__always)
     public mutating func spillIfPressed() {
         if node.memory.hasTier, node.memory.isAbove(.writer) { spill(downTo: .writer) }
     }
 
-    /// One slice for upkeep. Returns whether it is worth repeating at once.
+    /// One slice of background spilling. Returns whether it is worth repeating at once.
     public mutating func spillExcess() -> Bool {
         node.memory.hasTier && spill(downTo: .upkeep) == .unfinished && node.memory.tier?.room == .available
     }

@@ -43,7 +43,8 @@ extension Executor {
                 assert(
                     !executor.keyspaces.writesHiddenKey(command, arguments, database: session.pointee.database),
                     "a transaction writes the CRDT copy of a strong key")
-                // The client will be disconnected. All its writes take effect, as in Redis, but reads are pointless.
+                // After a reply overflow the client will be disconnected. All its writes take effect, as in Redis, but
+                // reads are skipped.
                 if reply.pointee.hasOverflowed, command.pointee.flags.contains(.readOnly) { return }
                 guard executor.interruption == nil,
                     let request = executor.call(command, arguments, reply: reply, session: session)
@@ -61,7 +62,8 @@ extension Executor {
     }
 
     /// Runs a command inside a transaction or script, which holds its keys' partitions and the draft. A scan of all
-    /// partitions runs to completion. Returns a request that only the server can answer.
+    /// partitions runs to completion. Returns the command's request to the server, if it makes one.
+    /// `scriptTicksAtStart` is nil unless a script calls the command.
     mutating func call(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>, scriptTicksAtStart: UInt64? = nil
@@ -129,7 +131,8 @@ extension Executor {
         let place: ReplyWriter.Mark
     }
 
-    /// Splits the reply at each missing answer, working back from its end, and truncates it to the first.
+    /// Cuts the reply at each place where the server's answer to a request belongs, and pairs each request with the
+    /// bytes that follow it. `reply` keeps only what precedes the first request.
     private func ordered(
         _ placed: [PlacedRequest], _ reply: UnsafeMutablePointer<ReplyWriter>
     ) -> [OrderedRequest] {
@@ -168,7 +171,8 @@ extension Executor {
         session.pointee.watchedPartitions = PartitionSet()
     }
 
-    /// Whether a key that the client watches has been written since. The partitions must be locked.
+    /// Whether a key that the client watches has been written since its WATCH, or may have moved. The partitions must
+    /// be locked.
     private func hasFailedWatch(_ session: UnsafeMutablePointer<Session>) -> Bool {
         var hasFailed = keyspaces.hasLostWatch(session)
         session.pointee.watchedPartitions.forEach {

@@ -4,7 +4,7 @@ import A2Keyspace
 import A2NodeState
 
 extension Executor {
-    /// After recovery, before the first client.
+    /// Loads the stored users and the followed Redis server. Call after recovery, before the first client.
     public func loadUsers() {
         locking.acquire(StoredUsers.partition)
         readUsers()
@@ -19,14 +19,14 @@ extension Executor {
         readSource()
     }
 
-    /// The partition must be locked.
+    /// Publishes to the node which Redis server the cluster follows. `StoredSource.partition` must be locked.
     func readSource() {
         let partition = partitions[StoredSource.partition]
         guard keyspaces.scope == nil, partition.pointee.databaseCount > StoredUsers.database else { return }
         node.adoptSource(StoredSource(partition, context))
     }
 
-    /// The partition must be locked.
+    /// Publishes the stored users and other definitions to the node's threads. `StoredUsers.partition` must be locked.
     func readUsers() {
         Transaction.placeholder.forEach { command, arguments in
             let call = Invocation(

@@ -38,7 +38,8 @@ extension Executor {
         finish(walk, &call)
     }
 
-    /// The time since the last command, or since `startTiming`, is charged to the walk too.
+    /// Writes the walk's reply, and counts its command if that was deferred. The time since the last command, or since
+    /// `startTiming`, is charged to the walk too.
     mutating func finish(_ walk: Walk, _ call: inout Invocation) {
         walk.finish(&call)
         let start = ticksAtStart

@@ -35,7 +35,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     var held = PartitionSet()
     var interruption: Interruption?
     var growth = DraftGrowth()
-    /// Try young keys first: an unreachable member may have extended the others.
+    /// The searches for expired keys. Young keys come first, because an unreachable member may have extended the TTLs
+    /// of older ones.
     var expiredSearches = [ExpiredSearch(.young), ExpiredSearch(.all)]
     var evictions = EvictionChooser()
     var spiller = Spiller()
@@ -61,7 +62,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// Commands that scripts have called, while a client runs MONITOR; nil otherwise.
     public var monitoredCalls: [(database: Int, words: [[UInt8]])]?
 
-    /// With `batch` it runs on strong keyspaces, and nothing that it writes reaches the node's backlog or listeners.
+    /// With `batch`, the executor runs on strong keyspaces: its frames go into the batch, and nothing that it writes
+    /// reaches the node's backlog or listeners.
     public init(
         node: Node, locking: Locking, statistics: LoopStatistics, random: SeededRandom, batch: FrameBatch? = nil
     ) {
@@ -211,7 +213,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     @inline(__always)
     func endGrant() { if context.pointee.grantedBytes != 0 { returnGrantedMemory() } }
 
-    /// Call before the first command of a batch.
+    /// Starts the clock for command statistics. Call before the first command of a batch.
     @inline(__always)
     public mutating func startTiming() { ticksAtStart = locking.ticks() }
 
@@ -230,7 +232,9 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         count(&call)
     }
 
-    /// An event loop leaves a command that takes long to the script thread. Anywhere else it runs again at once.
+    /// Handles a handler's error, and returns true if the command is left to the script thread. An event loop does that
+    /// for `takesLong`, outside transactions and drafts; elsewhere such a command runs again at once. Other errors
+    /// become the reply.
     @inline(never)
     private func isHandedOver(_ call: inout Invocation, after error: CommandError) -> Bool {
         guard case .fixed(let text) = error, case .fixed(let long) = CommandError.takesLong,
@@ -289,7 +293,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         refuse(error, call.replyPointer, of: call.command, user: call.session.user)
     }
 
-    /// The error reply, counted by its code.
+    /// Writes an error reply, and counts it by its code.
     public func refuse(
         _ error: CommandError, _ reply: UnsafeMutablePointer<ReplyWriter>, of command: Command.Reference? = nil,
         user: User? = nil

@@ -14,7 +14,7 @@ struct ExpiredSearch {
     private var hasFoundDueRange = false
 
     static let bucketsPerPartition = 64
-    /// For one write.
+    /// The most buckets that one write's search examines.
     static let bucketsMax = 512
     /// A search that examines more partitions and buckets than this per key found is unproductive.
     static let stepsPerKeyMax = 16
@@ -41,7 +41,8 @@ struct ExpiredSearch {
         pausedAtMilliseconds.map { abs(nowMilliseconds - $0) < pauseMilliseconds } ?? false
     }
 
-    /// A cache in which no key is due waits longer, because a search that finds nothing still locks every partition.
+    /// Pauses the search. The pause is longer for a cache in which no key is due, because a search that finds nothing
+    /// still locks every partition.
     mutating func pause(at nowMilliseconds: Int64, canEvict: Bool) {
         pausedAtMilliseconds = nowMilliseconds
         pauseMilliseconds = canEvict && !hasFoundDueRange ? 50 : 10

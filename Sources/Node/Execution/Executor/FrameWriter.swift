@@ -75,7 +75,8 @@ struct FrameWriter: ~Copyable {
         partition.pointee.closeDraft()
     }
 
-    /// Passes the record buffer to the backlog without a copy.
+    /// Appends a large frame: to the `batch` if there is one, and otherwise by passing the record buffer to the backlog
+    /// without a copy.
     @inline(never)
     private mutating func appendLarge(
         _ context: UnsafeMutablePointer<ExecutionContext>, isGrouped: Bool, isForPeers: Bool
@@ -102,7 +103,7 @@ struct FrameWriter: ~Copyable {
 
     private mutating func appendToGroup(_ records: ByteView) {
         if group.count + header.count + records.count > backlog.frameBytesMax {
-            // Peers receive it in pieces; the log writes everything between two markers as one batch.
+            // Peers receive a large group in pieces; the log writes everything between its two markers as one batch.
             beginLargeGroup()
             appendPiece()
         }
@@ -122,7 +123,8 @@ struct FrameWriter: ~Copyable {
         group.removeAll()
     }
 
-    /// After the last commit of a group, with all its partitions still held.
+    /// Appends the rest of a group to the backlog. Call after the group's last commit, with all its partitions still
+    /// locked.
     mutating func endGroup() {
         appendPiece()
         group.shrink(to: 1 << 20)

@@ -5,7 +5,7 @@ import A2Keyspace
 import A2NodeState
 
 extension Invocation {
-    /// Call before the handler.
+    /// Records in `ClaimJournal` the cells that this call claims. Call before the handler.
     @inline(__always)
     func claimCells() {
         guard isInTransaction || arguments.count >= command.pointee.claimingArgumentCountMin else { return }

@@ -9,7 +9,8 @@ import A2PeerWire
 import Synchronization
 
 extension Executor {
-    /// `hasServed`: the blocked clients have already been served from this frame.
+    /// Delivers the pending announcements. `hasServed` says that the blocked clients have already been served from this
+    /// frame.
     @inline(__always)
     public mutating func notifyListeners(hasServed: Bool = false) {
         if !context.pointee.announcements.isEmpty { handOutAnnouncements(hasServed) }
@@ -60,7 +61,8 @@ extension Executor {
         context.pointee.announcements.removeAll(keepingCapacity: context.pointee.announcements.count < 1024)
     }
 
-    /// The first SCRIPT LOAD clears the stored scripts too, and must not take the text of a request that is under way.
+    /// After SCRIPT FLUSH, forgets the script texts that requests have brought along. The first SCRIPT LOAD also clears
+    /// the stored scripts, but leaves their key in place, and must not drop the text of a request that is under way.
     private func followScriptFlush() {
         withStoredCode { if !$0.key(.scripts).exists { node.scripts.removeBrought() } }
     }

@@ -13,12 +13,13 @@ import A2RESP
 extension Executor {
     func listeners(_ partition: Int) -> PartitionListeners { keyspaces.scope?.listeners ?? node.listeners[partition] }
 
-    /// The partitions of its keys must have stayed locked since the command found nothing.
+    /// Adds a blocked client to the queues of its keys. Their partitions must have stayed locked since the command
+    /// found nothing.
     func enqueue(_ waiter: Waiter) {
         for key in waiter.keys { listeners(partitions.index(of: key)).add(waiter, to: key) }
     }
 
-    /// Called by the waiter's loop, once the waiter is claimed.
+    /// Removes a blocked client from the queues of its keys. Its own loop calls this once the waiter is claimed.
     public mutating func dequeue(_ waiter: Waiter) {
         for key in waiter.keys { run(.removeWaiter(key), in: partitions.index(of: key)) }
     }
@@ -53,7 +54,7 @@ extension Executor {
         return listeners(partition).queues[WaitedKey(database: call.session.database, name: name)] != nil
     }
 
-    /// Call before committing a draft.
+    /// Serves the clients blocked on the collections that the draft has changed. Call before committing the draft.
     @inline(__always)
     mutating func serveWaiters() {
         var ready: [WaitedKey] = []
@@ -73,7 +74,7 @@ extension Executor {
             listeners.stalled.remove(key)
             guard queue.first != nil else { continue }
             for waiter in queue.waiters where !waiter.isClaimed {
-                // The primary has served its own blocked clients, and sends their pops.
+                // The followed Redis primary has served its own blocked clients, and sends their pops.
                 if context.pointee.replaysPrimary, waiter.command.hasWrites { continue }
                 let type = type(of: key)
                 if type == nil, !queue.hasReaders { break }
@@ -100,7 +101,7 @@ extension Executor {
         }
     }
 
-    /// Returns whether the client has its reply.
+    /// Reruns a blocked client's command. Returns true if that produced a reply, which is then added to `served`.
     private mutating func run(for waiter: Waiter) -> Bool {
         let reply = scratch.reply
         let session = scratch.session
@@ -119,7 +120,7 @@ extension Executor {
                 }
             }
         }
-        // Empty after an overflow, which the waiter's loop takes as the reason to disconnect it.
+        // The reply is empty after an overflow, which tells the waiter's loop to disconnect the client.
         let bytes = reply.pointee.takeAll()
         reply.pointee.removeAll(release: ReplyWriter.release)
         guard serving.hasClaimed else { return false }
@@ -129,7 +130,8 @@ extension Executor {
         return true
     }
 
-    /// Call after the commit, so that a reply is never sent ahead of its frame.
+    /// Sends the replies in `served` to their clients' loops. Call after the commit, so that no reply is sent ahead of
+    /// its frame.
     mutating func postServed() {
         for (waiter, reply) in served { node.clientEvents.post(.served(waiter, reply: reply), to: waiter.client.loop) }
         served.removeAll(keepingCapacity: true)

@@ -5,9 +5,11 @@ import A2Keyspace
 import A2NodeState
 
 extension Node {
-    /// A peer notifies its own subscribers when it applies the frame. One that lacks the partition gets a message.
+    /// Notifies this node's subscribers of a keyspace event. A peer that holds the partition notifies its own when it
+    /// applies the frame; a peer that lacks the partition is sent a message.
     func notifySubscribers(_ name: StaticString, _ database: Int, _ key: [UInt8]) {
-        // During a move, subscribers get the source's own events. The copy sees an expiry as a DEL, for example.
+        // During a migration, subscribers get the Redis source's own events instead. This copy would report an expiry
+        // as a DEL, for example.
         if listeners.audience.followedDatabases != 0, cluster.source.phase(of: database) != nil { return }
         let events = listeners.audience.events
         var nodes: [UInt8] = []

@@ -8,7 +8,7 @@ import A2PeerWire
 /// before the commit.
 public final class KeyspaceScope {
     public let keyspace: Keyspace
-    /// Has only this keyspace.
+    /// A keyspace map that contains only `keyspace`.
     let map: KeyspaceMap
     let listeners: PartitionListeners
     public var publications: [Publication] = []

@@ -21,7 +21,8 @@ import A2PeerWire
 /// The cluster that a directory belongs to.
 public struct KeptCluster: Equatable, Sendable {
     public var id: ClusterID?
-    /// The data is incomplete. If `id` is nil, the data belongs to a cluster that the node has abandoned.
+    /// The node's data is incomplete. If `id` is nil as well, the data belongs to a cluster that the node has
+    /// abandoned.
     public var isLoading: Bool
     public var promises: [NodeIDHolder]
     /// The replica ids that only this directory may use or give away.

@@ -103,7 +103,8 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
     @inline(__always)
     private func isReplayed(_ partition: Int) -> Bool { isOwn(partition) && partitions[partition].pointee.phase.isHeld }
 
-    /// Call with a snapshot's holding before its sections are loaded.
+    /// Sets the phases of this replayer's partitions, and empties those that are no longer held. For a snapshot, call
+    /// before its sections are loaded.
     public func hold(_ holding: Holding, cut: Stamp = .zero) {
         forEachOwn { index in
             let partition = partitions[index]
@@ -121,8 +122,9 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         finishState(of: partition)
     }
 
-    /// Loads a large section in chunks, and spills in between. Each chunk ends with a slice. False if `read` fails to
-    /// give such chunks; the partition is then empty again.
+    /// Loads a large snapshot section in chunks, and spills in between. `read` passes each chunk to `take`; a chunk
+    /// must end with a slice. Returns false, and empties the partition again, if that fails or the section has no
+    /// writes.
     public mutating func reload(
         _ index: Int, inChunks read: (_ take: (ByteView) -> Bool) -> Bool
     ) -> Bool {
@@ -172,7 +174,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         _ = spiller.finish(on: node, downTo: .upkeep, partitionCount: (shareEnd - first + step - 1) / step, context) {
             index, body in
             body(partitions[first + index * step])
-            // No loop runs yet that would return the memory.
+            // Return the memory here, because no event loop is running yet to do it.
             partitions[first + index * step].returnSpilledMemory()
         }
     }
@@ -252,8 +254,9 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
         }
     }
 
-    /// Frees what the running node had freed at this point of its log. Expiry writes no frame, so without it the replay of
-    /// a cache needs more memory than the cache did. Nil frees no expired key.
+    /// Frees the memory that the running node had freed at this point of its log. Expiry writes no frame, so without
+    /// this the replay of a cache needs more memory than the cache did. Keys that expired by `unixMilliseconds` are
+    /// freed; nil frees no expired key.
     public mutating func makeRoom(expiringUpTo unixMilliseconds: Int64?) {
         settle()
         if let unixMilliseconds {

@@ -7,13 +7,14 @@ import A2PeerWire
 public struct LoggedFrames {
     private var rest = ByteView.empty
 
-    /// States and events have no frames.
+    /// Iterates over the frames of a log entry. States and events have none.
     @inline(__always)
     public init(_ record: LogEntryContent) {
         if case .frames(let frames) = record { rest = frames }
     }
 
-    /// Frames of other partitions are not even checked.
+    /// The next frame of a wanted partition; nil at the end. Frames of other partitions are skipped without being
+    /// verified.
     @inline(__always)
     public mutating func next(
         where isWanted: (_ partition: Int) -> Bool = { _ in true }

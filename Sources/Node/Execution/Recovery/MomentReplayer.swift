@@ -10,9 +10,9 @@ import A2CRDT
 import A2Keyspace
 import A2PeerWire
 
-/// The recovery target.
+/// The target of a point-in-time recovery: the moment at which the replayed history ends.
 public struct PastEnd: Sendable {
-    /// Which writes count by their stamps, although they were logged after the time.
+    /// Which writes are included because of an earlier stamp, although they were logged after the target time.
     public enum LateWrites: Sendable {
         /// Only this node's own writes. The logs of the other authors are replayed too, each by its own clock.
         case own
@@ -24,7 +24,8 @@ public struct PastEnd: Sendable {
     public let lateWrites: LateWrites
     /// The first millisecond that is excluded.
     public let unixMilliseconds: Int64
-    /// By partition, the first excluded frame, which overrides the time. A FLUSHALL reaches each at a different time.
+    /// By partition, the stamp of the first excluded frame, which overrides the time. A FLUSHALL reaches each partition
+    /// at a different time.
     public let frames: [Int: Stamp]
 
     /// An upper bound on a flush's delay from one partition to the next.
@@ -147,7 +148,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
         }
     }
 
-    /// Whether a frame that was logged after the target belongs before it.
+    /// Whether a frame that was logged after the target is included nevertheless, because of its earlier stamp.
     private func isLate(_ header: FrameHeader, in record: LogEntryContent) throws(ReplayFailure) -> Bool {
         guard courses[header.partition].phase == .after, header.stamp < courses[header.partition].end,
             end.lateWrites != .own || replayer.hasWritten(as: header.origin),
@@ -169,7 +170,8 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     {
         let course = courses[partition]
         let lastFrame = end.frames.values.max()
-        // Everything that a local write removed precedes it in the log.
+        // If the target is this node's own write, ignore the state: everything that the write removed precedes it in
+        // the log.
         if let lastFrame, replayer.hasWritten(as: lastFrame.replica) { return }
         // Part of a peer's flush may have arrived as a state, and the log does not say what it removed.
         let unseenFlush = end.frames[partition] == nil ? lastFrame : nil
@@ -203,7 +205,8 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
 
 /// A state filtered to the wanted cells.
 private struct SiftedState {
-    /// The version vector that a join reaches, and the later one that the cells may include.
+    /// The version vector that a join of the state reaches. `shown` also covers the later writes that its cells may
+    /// include.
     let covered: VersionVector
     private(set) var shown: VersionVector
     /// The wanted cells, as `Partition.adopt(keyStates:)` takes them.

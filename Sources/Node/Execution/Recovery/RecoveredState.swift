@@ -15,13 +15,14 @@ public struct RecoveredState: Sendable {
     public var cluster: KeptCluster
     /// The incarnation by which peers know the node, if that is not its original one.
     public var incarnation: UInt128?
-    /// The directory is a copy. The original may have been written since, under replica ids unknown to it.
+    /// The directory is a copy. The original may have been written since, under replica ids that the copy does not
+    /// know.
     public var isCopy: Bool
     public var meters: Meters
     public var runs = KeptRuns()
     public var formatLevel = FormatLevel.base
 
-    /// How much is known about the tokens that the previous process spent.
+    /// How much is known about the quota tokens that the previous process spent.
     public enum Meters: Equatable, Sendable {
         /// The previous process booked them all, or there was none.
         case known

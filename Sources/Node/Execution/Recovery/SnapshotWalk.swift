@@ -13,7 +13,8 @@ public struct SnapshotOrigin: Equatable, Sendable {
     public var countsOthers: Bool
     /// Nil for an import or a restore as new writes: the node that serves it founds a cluster.
     public var clusterID: ClusterID?
-    /// The sections of absent partitions mean nothing. Not encoded if the node holds everything.
+    /// The partitions that the node held; the snapshot's sections for the others are meaningless. Not encoded if it
+    /// held all.
     public var holding = Holding.everything
 
     private static let version: UInt8 = 2
@@ -50,7 +51,8 @@ public struct SnapshotOrigin: Equatable, Sendable {
 }
 
 extension Holding {
-    /// The phases of loaded partitions that no other thread uses yet.
+    /// The holding given by the phases of loaded partitions. It takes no locks, so no other thread may be using them
+    /// yet.
     public init(of partitions: PartitionArray) {
         self = .everything
         for index in 0..<Slots.partitionCount where partitions[index].pointee.phase != .confirmed {
@@ -89,8 +91,8 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
             clusterID: clusterID)
     }
 
-    /// Whether the node has since met its first peer. Some partitions were then written in standalone mode and some
-    /// not, and a reader could not determine which.
+    /// Whether the node has met its first peer since `origin` was read. Some partitions were then written in standalone
+    /// mode and some not, and a reader could not determine which.
     public func isOutdated(_ origin: SnapshotOrigin) -> Bool {
         locking.acquire(0)
         defer { locking.release(0) }

@@ -103,7 +103,8 @@ extension Executor {
         count(&call)
     }
 
-    /// Nil if the stored sources are needed and another thread holds their partition.
+    /// The compiled script or function of a call. Nil if the stored sources are needed and another thread holds their
+    /// partition.
     private mutating func code(
         of script: ScriptCall, _ call: borrowing Invocation, _ lua: ScriptState
     ) throws(CommandError) -> CompiledCode? {
@@ -133,7 +134,8 @@ extension Executor {
         }
     }
 
-    /// Locks the partition of the stored sources only during `read`, so that a long script does not block it.
+    /// Locks the partition of the stored sources only during `read`, so that a long script does not block it. If the
+    /// partition is busy, interrupts the run and returns false.
     private mutating func borrowStoredCode(_ read: () -> Void) -> Bool {
         let isBorrowed =
             !held.contains(StoredCode.partition) && locking.tryAcquire(StoredCode.partition)
@@ -177,8 +179,8 @@ extension Executor {
         if outcome == .failed { lua.libraries.unloadIfCrowded() }
     }
 
-    /// Nil if they cannot be known without running Lua or waiting for a long script.
-    /// The caller holds no partition.
+    /// The flags that a script or function declares. Nil if they cannot be known without running Lua or waiting for a
+    /// long script. The caller must hold no partition.
     func declaredRules(of script: ScriptCall, _ arguments: Arguments) -> ScriptRules? {
         if case .text(let hash) = script.source { return (try? Script(arguments[1], hash))?.rules }
         if case .hash(let hash) = script.source, let known = node.scripts.find(hash) { return known.rules }
@@ -218,14 +220,15 @@ extension Executor {
         return node.scripts.libraries.hasDue
     }
 
-    /// For the script thread: takes up to half a second, and holds no partition. Returns whether there was a library.
+    /// Examines one stored library, on the script thread. Takes up to half a second, and holds no partition. Returns
+    /// whether there was a library to examine.
     public mutating func examineLibrary() -> Bool {
         node.scripts.libraries.hasDue && openLua()?.lua.libraries.examineNext() == true
     }
 
-    /// Returns and clears the flag that the command just passed to the script thread was interrupted while discovering
-    /// the functions of stored libraries. That thread finishes the discovery first, so the command holds no partitions
-    /// during it.
+    /// Returns and clears `ScriptHost.awaitsLibraries`, which is set if the command just passed to the script thread
+    /// was interrupted while examining stored libraries. That thread examines them first, so the command holds no
+    /// partitions meanwhile.
     public func takeAwaitsLibraries() -> Bool {
         guard let host = scripts?.run else { return false }
         return exchange(&host.awaitsLibraries, with: false)

@@ -14,10 +14,10 @@ public enum LongScriptPolicy: Equatable {
     case handOver
     /// The script runs until it ends, is killed or reaches `script-time-limit`.
     case runHere
-    /// The same on a runner, beside the script thread's script.
+    /// Like `runHere`, but on a strong keyspace's runner, while the script thread may be running another script.
     case inKeyspace(KeyspaceID, ScriptKind)
 
-    /// Nil while a script that has run for `ticks` may continue.
+    /// Why a script that has run for `ticks` must stop; nil if it may continue.
     @inline(__always)
     func interruption(afterTicks ticks: UInt64, on node: Node) -> Interruption? {
         if ticks > node.scripts.ticksMax.load(ordering: .relaxed) {
@@ -75,7 +75,7 @@ final class ScriptRun: ScriptHost {
     /// The command that uses Lua. Nil between commands, and while a library is examined in the background.
     private var command: (ticksAtStart: UInt64, policy: LongScriptPolicy)?
     private var interruption: Interruption?
-    /// Nil while no library loads.
+    /// When the library that is being loaded began to load; nil while none loads.
     private var ticksAtLoad: UInt64?
 
     private static var loadMicrosecondsMax: Int { 500_000 }
@@ -91,7 +91,7 @@ final class ScriptRun: ScriptHost {
             return executor.pointee.callFromScript(arguments, &caller, reply)
         }
         reply.initialize(to: ReplyWriter())
-        // Lua gets a copy of the whole reply, shared values included.
+        // Limit a reply by its full size, including shared values, because Lua gets a copy of all of it.
         reply.pointee.admits = {
             $0.outputBytes <= min(RequestMemory(node).temporaryBytesMax, node.scripts.memoryBytesMax ?? 0)
         }

@@ -40,7 +40,8 @@ struct NodeName: Hashable {
     /// An offset greater than that of any node in a value.
     static var offsetMax: Int { Int(UInt32.max) }
 
-    /// Lends the name of an edit of this node. `kind` is the raw value of an `EditKind`, or a bound for those.
+    /// Calls `body` with the cell name of an edit of this node. `kind` is the raw value of an `EditKind`, or a bound
+    /// for a range of them.
     func withName<Result>(kind: UInt8, rest: ByteView = .empty, _ body: (ByteView) -> Result) -> Result {
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: Self.prefixBytes + rest.count) { buffer in
             guard let start = buffer.baseAddress else { preconditionFailure("no memory for a name") }
@@ -58,7 +59,7 @@ struct NodeName: Hashable {
         withName(kind: kind.rawValue, rest: rest, \.array)
     }
 
-    /// The rest of the name of a `gone` cell.
+    /// Calls `body` with the encoded index of a packed child, which ends the name of a `gone` cell.
     static func withIndex<Result>(_ index: Int, _ body: (ByteView) -> Result) -> Result {
         withUnsafePointer(to: UInt32(truncatingIfNeeded: index).bigEndian) {
             body(ByteView(start: UnsafeRawPointer($0).assumingMemoryBound(to: UInt8.self), count: 4))
@@ -67,7 +68,7 @@ struct NodeName: Hashable {
 }
 
 extension NodeName {
-    /// The whole value in a cell.
+    /// The name of the top node of the value that a cell holds.
     init(cellName: [UInt8], salt: UInt64) {
         self.init(valueID: cellName.withView { ValueCell.valueID(cellName: $0, salt: salt) })
     }
@@ -102,8 +103,9 @@ struct ValueCell {
         return content
     }
 
-    /// The salt of a value that is written where nothing was. Two regions that write the same bytes there share one value,
-    /// and the edits of both stay. `MergePatch` builds on that. Any other value has the stamp of its frame as its salt.
+    /// The salt of a value that is written where nothing was. Two regions that write the same bytes there share one
+    /// value, and the edits of both stay. `MergePatch` builds on that. A value that replaces another normally has the
+    /// stamp of its frame as its salt.
     static func salt(ofNew packed: [UInt8]) -> UInt64 {
         var fingerprint = Fingerprint(key: (0, 0))
         packed.withView { fingerprint.combine($0) }
@@ -140,7 +142,7 @@ enum DocumentCells {
         }
     }
 
-    /// The name lasts only for the call, and the value until the next write.
+    /// Calls `body` with a cell's name and value. The name lasts only for the call, and the value until the next write.
     func withCell<Result>(at place: Int, _ body: (_ name: ByteView, _ value: StringValue) -> Result) -> Result {
         switch self {
         case .stored(let cells): cells.withCell(place) { body($0.name, $0.value) }
@@ -176,7 +178,7 @@ enum DocumentCells {
         return CellPlaces(node.withName(kind: 0, places(from:)), upTo: limit.withName(kind: 0, places(from:)))
     }
 
-    /// With a limit, only the edits whose rest sorts before it.
+    /// The node's edits of one kind. With `limit`, only those whose name, after the node and the kind, sorts before it.
     func places(of kind: EditKind, in node: NodeName, before limit: ByteView? = nil) -> CellPlaces {
         let end = node.withName(kind: kind.rawValue + (limit == nil ? 1 : 0), rest: limit ?? .empty, places(from:))
         return CellPlaces(node.withName(kind: kind.rawValue, places(from:)), upTo: end)
@@ -206,7 +208,7 @@ enum DocumentCells {
         return place
     }
 
-    /// Takes the places in the order of their names.
+    /// Removes and returns the place whose cell name sorts first; nil if `places` is empty.
     func removeFirst(of places: inout CellPlaces) -> Int? {
         guard let loose = places.loose.first, let packed = places.packed.first else {
             return places.loose.popFirst() ?? places.packed.popFirst()
@@ -229,7 +231,8 @@ enum DocumentCells {
     }
 }
 
-/// The places of the cells in a range of names. `DocumentCells` puts the two forms in order where that matters.
+/// The places of the cells in a range of names, as one range of loose cells and one of packed cells. `DocumentCells`
+/// merges the two into name order where that matters.
 struct CellPlaces: Sequence, IteratorProtocol {
     fileprivate var loose = 0..<0
     fileprivate var packed = 0..<0

@@ -157,7 +157,8 @@ public struct DocumentEditor {
     private mutating func write(_ value: ParsedValue, inCell name: [UInt8], salt: UInt64?, order: [UInt8]?)
         throws(CommandError)
     {
-        // An equal value may have been here before, and have left edits that were concurrent with its removal.
+        // Remove leftover edits: an equal value with the same id may have been here before, and have left edits that
+        // were concurrent with its removal.
         if let salt {
             try removeCells(
                 edits(ofValue: NodeName(cellName: name, salt: salt).valueID),
@@ -178,7 +179,7 @@ public struct DocumentEditor {
         try note(change, bytes: value.packed.count)
     }
 
-    /// The object has no member of this name.
+    /// Adds a member to an object. The object must not have a member of this name.
     public mutating func add(_ value: ParsedValue, named memberName: ByteView, to object: DocumentNode)
         throws(CommandError)
     {
@@ -186,7 +187,7 @@ public struct DocumentEditor {
         _ = try add(value, named: memberName, to: object.name)
     }
 
-    /// Returns the name of the new value. The caller has checked the depth.
+    /// Adds a member to an object, and returns the node name of the new value. The caller must have checked the depth.
     mutating func add(_ value: ParsedValue, named memberName: ByteView, to object: NodeName) throws(CommandError)
         -> NodeName
     {
@@ -253,7 +254,7 @@ public struct DocumentEditor {
 
     // MARK: committing
 
-    /// The document must have been opened for a change. Afterwards its nodes are invalid.
+    /// Writes the collected changes. The document must have been opened for a change. Afterwards its nodes are invalid.
     public func commit(foldingWith grant: CommandGrant? = nil) {
         // Without peers no concurrent edit needs the names of nodes, so the edits can become part of the root.
         let weight = 2 * (root.cells.count * Self.cellBytes + writtenBytes + droppedBytes)
@@ -312,7 +313,7 @@ public struct DocumentEditor {
 }
 
 extension Amount {
-    /// Whether a counter holds it exactly.
+    /// Whether this amount is within the range that a counter holds exactly.
     fileprivate var isCountable: Bool { units.magnitude <= Amount(.max).units.magnitude }
 }
 

@@ -4,7 +4,8 @@ import A2CRDT
 import A2Keyspace
 
 extension DocumentNode {
-    /// The depth limit only guards against malformed cells: no valid write nests deeper.
+    /// Whether this is a container within the depth limit. The limit only guards against malformed cells: no valid
+    /// write nests deeper.
     private var mayHaveChildren: Bool { packed.kind.isContainer && depth < PackedValue.depthMax }
 
     private var isCleared: Bool { place(of: .cleared) != nil }
@@ -43,7 +44,8 @@ extension DocumentNode {
         return max(index - goneCount, 0)
     }
 
-    /// Added members follow the packed ones, in the order in which they were first written.
+    /// Visits the children in order. An object's added members follow the packed ones, in the order in which they were
+    /// first written.
     public func forEachChild<Failure: Error>(_ body: (DocumentNode) throws(Failure) -> Void) throws(Failure) {
         guard mayHaveChildren else { return }
         if packed.kind == .object { try forEachMember(body) } else { try forEachElement(body) }
@@ -77,7 +79,7 @@ extension DocumentNode {
 
     // MARK: objects
 
-    /// Nil if it is gone.
+    /// The packed member with this name, and its index; nil if there is none or an edit has removed it.
     private func packedMember(_ name: ByteView) -> (offset: Int, element: (name: ByteView, value: PackedValue))? {
         if isCleared { return nil }
         guard let (lookup, seed) = lookup else {
@@ -89,7 +91,7 @@ extension DocumentNode {
         return lookup.child(at: index, of: packed).map { (index, $0) }
     }
 
-    /// Nil also if this is no object.
+    /// The member with this name; nil if there is none, or if this node is not an object.
     public func member(named name: ByteView) -> DocumentNode? {
         guard packed.kind == .object, mayHaveChildren else { return nil }
         let original = packedMember(name)
@@ -134,12 +136,13 @@ extension DocumentNode {
     /// The index of the first packed element, gone or not, that does not precede the position.
     private func packedIndex(from position: ByteView) -> Int {
         func follows(_ index: Int) -> Bool { Self.position(ofPacked: index).withView { $0 >= position } }
-        // Most elements are appended.
+        // Test the last element before searching, because most elements are appended.
         return packed.count > 0 && follows(packed.count - 1)
             ? (0..<packed.count).firstSorted(where: follows) : packed.count
     }
 
-    /// The highest position below this one, or of all. Packed elements count even if they are gone.
+    /// The highest element position below `limit`, or of all elements if that is nil. Packed elements count even if
+    /// they are gone.
     func position(before limit: [UInt8]?) -> [UInt8]? {
         let added = limit?.withView { cells.places(of: .element, in: name, before: $0) } ?? places(of: .element)
         let packedEnd = limit?.withView(packedIndex(from:)) ?? packed.count
@@ -154,7 +157,8 @@ extension DocumentNode {
         places.isEmpty ? nil : cells.withRest(at: cells.place(at: places.count - 1, among: places), \.array)
     }
 
-    /// Nil also if this is no array. Searches the edits in logarithmic time.
+    /// The element at an index; nil if out of range, or if this node is not an array. Searches the edits in logarithmic
+    /// time.
     public func element(at index: Int) -> DocumentNode? {
         guard packed.kind == .array, mayHaveChildren, index >= 0 else { return nil }
         let added = places(of: .element)

@@ -8,17 +8,17 @@ import A2Keyspace
 public final class DocumentNode {
     /// How a node is attached to its parent.
     struct Place {
-        /// The name of a packed member. An edit has the name of its member or element in the name of its cell.
+        /// The name of a packed member. Empty for a child that an edit holds, whose name is part of its cell's name.
         var name = ByteView.empty
         /// The packed child that this node is, covers or replaces.
         var packedIndex: Int?
-        /// The edit that holds the node's value.
+        /// The place of the edit that holds the node's value; nil for a packed child and for the root.
         var cell: Int?
     }
 
     let cells: DocumentCells
     let name: NodeName
-    /// The edit that holds its bytes; nil for the root cell.
+    /// The place of the edit whose value contains this node's bytes; nil if they are in the root cell.
     let holder: Int?
     /// The node's value as it was written, without the later `edits`.
     let packed: PackedValue
@@ -91,7 +91,7 @@ public final class DocumentNode {
 
     public var isRoot: Bool { parent == nil }
 
-    /// For a member of an object. The name lasts only for the call.
+    /// Calls `body` with this node's name as a member of its object. The name lasts only for the call.
     public func withMemberName<Result>(_ body: (ByteView) -> Result) -> Result {
         guard let cell = place.cell else { return body(place.name) }
         return cells.withRest(at: cell, body)
@@ -102,7 +102,8 @@ public final class DocumentNode {
         return if case .integer = number { .integer } else { .double }
     }
 
-    /// Increments that together pass the range of an integer give a double.
+    /// The number with its increments applied; nil for other kinds. Increments that together exceed the integer range
+    /// give a double.
     public var number: DocumentNumber? {
         guard packed.kind.isNumber, hasEdits, let base = Amount(rounding: packed.body) else { return packed.number }
         let total = base + sum
@@ -115,7 +116,7 @@ public final class DocumentNode {
     /// The increments of a number.
     var sum: Amount { place(of: .sum).map(cells.amount) ?? .zero }
 
-    /// For a string, in bytes.
+    /// The length of a string in bytes, including what edits have appended.
     public var length: Int { places(of: .tail).reduce(packed.body.count) { $0 + cells.content(at: $1).count } }
 
     /// Lends the value with its edits applied. Without edits nothing is copied.

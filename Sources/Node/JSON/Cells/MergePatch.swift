@@ -44,7 +44,7 @@ extension DocumentEditor {
         try addMembers(of: value, to: NodeName(cellName: cellName, salt: salt))
     }
 
-    /// The object has no member of this name.
+    /// Adds a member whose value comes from a merge patch. The object must not have a member of this name.
     public mutating func add(patch: ParsedValue, named name: ByteView, to object: DocumentNode) throws(CommandError) {
         guard patch.isWrittenByMember(in: document.key) else { return try add(patch, named: name, to: object) }
         try requireDepth(object.depth + 1 + patch.depth)

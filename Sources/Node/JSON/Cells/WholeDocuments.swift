@@ -45,7 +45,7 @@ extension CollectionHandle {
         DocumentNode(self).withValue { ParsedValue(packed: $0.bytes.array, depth: 0) }
     }
 
-    /// The numbers in `OrderedCells` of the edits that belong to no visible value.
+    /// The places, as `OrderedCells` numbers them, of the edits that belong to no visible value.
     public var strayEdits: [Int] {
         let root = DocumentNode(self)
         var isUsed = [Bool](repeating: false, count: root.cells.count)
@@ -76,7 +76,8 @@ extension ParsedValue {
         self = value
     }
 
-    /// Throws only if the grant is refused.
+    /// Parses a document from the parts that the RDB codecs have read; nil if a2 cannot store it. Throws only if the
+    /// grant is refused.
     public init?(parts: ByteView, grant: CommandGrant?) throws(CommandError) {
         var reader = ByteReader(parts)
         do {

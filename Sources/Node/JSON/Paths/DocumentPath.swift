@@ -66,7 +66,7 @@ public struct DocumentPath: Sendable {
 
     public var isRoot: Bool { segments.isEmpty }
 
-    /// A generous estimate.
+    /// A generous estimate of the parsed path's memory.
     public var footprintBytes: Int { 64 * text.count }
 
     /// The same path, beginning with `$`.

@@ -40,7 +40,8 @@ public struct PathEvaluator {
         try matches(of: path.segments[...], from: root)
     }
 
-    /// For a path that ends in a member name: that name, and the objects that lack it.
+    /// For a path that ends in a member name: that name, and the matching parent objects that lack it. Nil for a path
+    /// that ends otherwise.
     public mutating func vacancies(of path: DocumentPath) throws(CommandError) -> (name: [UInt8], in: [DocumentNode])? {
         guard path.isStatic else { throw .fixed("Err wrong static path") }
         guard case .name(let name) = path.segments.last?.selectors.first else { return nil }
@@ -123,7 +124,7 @@ public struct PathEvaluator {
                 try keep(child, in: &found)
             }
         case .filter(let filter):
-            // Unlike the RFC, Redis tests a scalar itself.
+            // Unlike the RFC, Redis applies a filter to a scalar itself, not only to the children of containers.
             if !node.kind.isContainer, try holds(filter, for: node) { try keep(node, in: &found) }
             try node.forEachChild { (child) throws(CommandError) in
                 if try holds(filter, for: child) { try keep(child, in: &found) }

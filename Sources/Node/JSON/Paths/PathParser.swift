@@ -7,7 +7,7 @@ struct PathParser {
     private typealias Filter = DocumentPath.Filter
 
     private let text: ByteView
-    /// After the `$`.
+    /// The current offset in `text`. Parsing starts after the `$`.
     private var at = 1
     private var depth = 0
 
@@ -95,7 +95,7 @@ struct PathParser {
         return .slice(start: start, end: end, step: step ?? 1)
     }
 
-    /// The range is that of the RFC, in which no arithmetic on indexes overflows.
+    /// Nil if no integer follows. The allowed range is that of the RFC, in which no arithmetic on indexes overflows.
     private mutating func readInteger() throws(CommandError) -> Int? {
         let start = at
         _ = take("-")

@@ -25,7 +25,7 @@ struct ChildLookup {
         let offsetCount = offsetCount(of: container)
         let slots = offsetCount..<offsetCount + (container.kind == .object ? container.count * 3 / 2 : 0)
         var words = [UInt32](repeating: 0, count: slots.upperBound)
-        // The children after a malformed one do not exist.
+        // Mark all offsets as missing first, because the loop stops at a malformed child.
         for place in 0..<offsetCount { words[place] = .max }
         var children = container.children
         for index in 0..<container.count {

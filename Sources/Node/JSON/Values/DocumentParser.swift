@@ -54,7 +54,7 @@ struct DocumentParser: ~Copyable {
     /// The byte at the current position; 0 at the end, which no caller accepts.
     @inline(__always) private var current: UInt8 { at < text.count ? text.start[at] : 0 }
 
-    /// Skips white space. Nil at the end.
+    /// Skips white space, and returns the next byte without consuming it; nil at the end.
     @inline(__always)
     mutating func peek() -> UInt8? {
         while current == 32 || current == 10 || current == 13 || current == 9 { at += 1 }
@@ -111,7 +111,7 @@ struct DocumentParser: ~Copyable {
         return builder.beginContainer()
     }
 
-    /// Reads the comma or the closing bracket after `count` children.
+    /// Reads the comma or the closing bracket after `count` children. Returns whether another child follows.
     private mutating func hasChild(after count: Int, closing: Unicode.Scalar) throws(CommandError) -> Bool {
         let isAtEnd = peek() == nil
         if take(closing) { return false }

@@ -11,7 +11,7 @@ public struct PrintStyle {
 }
 
 extension PackedValue {
-    /// Nil if the text would be much longer than `bytesMax`.
+    /// The value as JSON text; nil if it exceeds `bytesMax`, in which case printing stops soon after the limit.
     public func text(_ style: PrintStyle, bytesMax: Int) -> ByteBuffer? {
         var printer = DocumentPrinter(style: style, bytesMax: bytesMax, text: ByteBuffer(capacity: bytes.count + 64))
         printer.print(self, depth: 0)
@@ -28,7 +28,8 @@ private struct DocumentPrinter: ~Copyable {
     let bytesMax: Int
     var text: ByteBuffer
 
-    /// A reply puts a document into an array of matches, and that into an object of paths.
+    /// Two levels more than a document may have, because a reply puts it into an array of matches, and that into an
+    /// object of paths.
     private static var depthMax: Int { PackedValue.depthMax + 2 }
 
     var isFull: Bool { text.count > bytesMax }

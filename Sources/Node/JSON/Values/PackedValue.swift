@@ -67,7 +67,7 @@ public struct PackedValue {
 
     public var children: Children { Children(rest: body, hasNames: kind == .object, left: count) }
 
-    /// The children from an index on, which begins at this offset in the body.
+    /// The children from `index` on. `offset` is where that child begins in `body`.
     func children(from index: Int, at offset: Int) -> Children {
         Children(rest: body.dropFirst(min(offset, body.count)), hasNames: kind == .object, left: count - index)
     }

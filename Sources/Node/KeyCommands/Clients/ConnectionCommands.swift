@@ -95,7 +95,8 @@ extension Invocation {
             node.users.audit.addFailedLogin(user: shown, session, nowMilliseconds: nowMilliseconds)
             let failure = ConnectionFailure(reason: shown, address: session.address.text)
             node.health.activity.withLock { $0.open.failedLogins.add(failure) }
-            // The users arrive with the data, and clients retry after LOADING. The attempt still counts as a guess.
+            // Reply LOADING while the users are still arriving with the data, so that the client retries. The attempt
+            // still counts as a guess.
             throw node.users.areProvisional && name.string != "default" ? CommandError.loading : .wrongPassword
         }
         session.logIn(as: user, password: password)

@@ -99,7 +99,7 @@ extension ByteBuffer {
 private func add(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     let present = try key.hyperLogLog(key.peek())
-    // A sparse value is scanned once: for the only element, or else to expand it.
+    // Scan a sparse value only once: directly if there is one element to add, and otherwise by expanding it first.
     var expanded: Registers?
     if let present, call.arguments.count != 3, HyperLogLog.form(of: present) == .sparse {
         expanded = Registers()
@@ -209,7 +209,7 @@ private func test(_ call: inout Invocation) throws(CommandError) {
         try value.withView { (view) throws(CommandError) in try repeated.merge(view) }
         guard repeated.held == registers.held else { throw .fixed("ERR TESTFAILED dense/sparse disagree") }
         let error = abs(checkpoint - registers.estimate)
-        // The standard error is 0.81%.
+        // Allow six times the standard error of 0.81%.
         guard error <= max(Int(0.0488 * Double(checkpoint)) + 1, 1) else {
             throw .built("ERR TESTFAILED Too big error. card:\(checkpoint) abserr:\(error)")
         }

@@ -47,15 +47,15 @@ extension Invocation {
         return Int(min(max(integer, -1 << 53), 1 << 53))
     }
 
-    /// Some commands put a code before the parser's error.
+    /// Parses a JSON argument, and prefixes a parse error with "ERR", as some Redis commands do.
     func valueWithErrorCode(_ index: Int) throws(CommandError) -> ParsedValue {
         do { return try ParsedValue(text: arguments[index], grant: grant) } catch {
             throw error.isLackOfMemory ? error : .bytes(Array("ERR ".utf8) + error.text)
         }
     }
 
-    /// A single-key command evaluates its paths before it writes or replies, so it can restart on another thread if
-    /// that takes long.
+    /// A path evaluator for this call. With `isGranted` it requests no memory. A single-key command evaluates its paths
+    /// before it writes or replies, so it can restart on another thread if that takes long.
     func evaluator(_ root: DocumentNode, isGranted: Bool = false) -> PathEvaluator {
         PathEvaluator(
             root: root, memory: RequestMemory(node), grant: isGranted ? nil : grant,
@@ -72,8 +72,9 @@ extension Invocation {
         try key(index).readCollection(.json).document().map { DocumentNode($0) }
     }
 
-    /// Nil if the key is missing. With `isTrial` the key is left untouched, and the editor must not commit. With
-    /// `isGranted` a trial has asked for the memory of the edits, and none is refused now.
+    /// An editor for the document at an argument index; nil if the key is missing. With `isTrial` the key is left
+    /// untouched, and the editor must not commit. `isGranted` says that a trial has already requested the memory, so
+    /// none is requested now.
     func editor(_ index: Int = 1, isTrial: Bool = false, isGranted: Bool = false) throws(CommandError)
         -> DocumentEditor?
     {
@@ -114,7 +115,8 @@ extension Invocation {
         return results
     }
 
-    /// Replies with all results, or for a legacy path with the last one that there is.
+    /// Replies with all results, or for a legacy path with the last one that is not nil; throws `legacyError` if there
+    /// is none.
     func reply<Result>(
         _ results: [Result?], for path: DocumentPath, legacyError: @autoclosure () -> CommandError,
         _ write: (Result) -> Void

@@ -93,7 +93,7 @@ private enum Arithmetic {
         return .double(result)
     }
 
-    /// Redis reads a negative exponent as a very large one.
+    /// Raises `base` to `exponent`. A negative exponent is an overflow, because Redis reads it as a very large one.
     private static func power(_ base: Int64, _ exponent: Int64) throws(CommandError) -> Int64 {
         guard exponent >= 0 else { throw .fixed("ERR numeric overflow") }
         var result: Int64 = 1
@@ -225,7 +225,7 @@ private func pop(_ call: inout Invocation) throws(CommandError) {
     let path = try call.path(2)
     let index = call.arguments.count > 3 ? try call.arrayIndex(3) : -1
     var bytes = 0
-    // An empty array has a result, but no text.
+    // For an empty array the result is `.some(nil)`: the path has matched, but nothing was popped.
     let texts = try call.editMatches(of: path, event: "json.arrpop") {
         (match, editor) throws(CommandError) -> [UInt8]?? in
         guard match.kind == .array else { return nil }

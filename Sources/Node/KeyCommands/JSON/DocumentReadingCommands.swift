@@ -101,7 +101,7 @@ private func getSeveral(_ call: inout Invocation) throws(CommandError) {
     let path = try call.path(call.arguments.count - 1)
     call.reply.array(call.arguments.count - 2)
     for index in 1..<call.arguments.count - 1 {
-        // The array has begun, so the failure of one key is an element of it.
+        // The reply's array has begun, so an error for one key becomes an element of it.
         do {
             if case .found(let document) = call.key(index).readCollection(.json),
                 try call.reply(valueOf: path, in: DocumentNode(document), PrintStyle())

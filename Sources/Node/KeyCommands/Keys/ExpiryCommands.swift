@@ -88,7 +88,7 @@ private func expire(_ call: inout Invocation, _ unit: TimeUnit, isRelative: Bool
     let scaled = moment.multipliedReportingOverflow(by: unit == .seconds ? 1000 : 1)
     let sum = scaled.partialValue.addingReportingOverflow(call.timeOrigin(isRelative: isRelative))
     if scaled.overflow || sum.overflow { throw .invalidExpireTime(call) }
-    // Int64.max means "never" in a record.
+    // Stay below Int64.max, which means "never" in a record.
     let deadline = min(sum.partialValue, .max - 1)
     let key = call.key(1)
     if conditions.isEmpty, !call.hasPassed(deadline), ClosedHash.moveDeadline(of: key, to: deadline) {

@@ -72,7 +72,7 @@ struct ExpiryOption {
         let origin = call.timeOrigin(isRelative: kind == .seconds || kind == .milliseconds)
         let (deadline, overflow) = milliseconds.addingReportingOverflow(origin)
         if overflow { throw .invalidExpireTime(call) }
-        // Int64.max means "never" in a record.
+        // Stay below Int64.max, which means "never" in a record.
         return min(max(deadline, 1), .max - 1)
     }
 }

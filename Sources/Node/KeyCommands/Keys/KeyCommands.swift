@@ -192,7 +192,8 @@ private func renameIfAbsent(_ call: inout Invocation) throws(CommandError) {
     call.reply.integer(1)
 }
 
-/// The executor only detects new keys in the client's database. Redis also reports a replaced destination as new.
+/// Emits the "new" event in the cases that the executor misses. It detects new keys only in the client's database, and
+/// Redis also reports a replaced destination as new.
 private func notifyOfNew(_ destination: KeyHandle, from source: KeyHandle) {
     if destination.database != source.database || destination.exists { destination.notify(.new, "new") }
 }

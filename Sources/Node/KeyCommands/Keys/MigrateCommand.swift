@@ -93,7 +93,8 @@ private func migrate(_ call: inout Invocation) throws(CommandError) {
     call.effect = .host(.migrate(options.request))
 }
 
-/// The command has run at the owner of a strong keyspace, which has replied with a status or with the next round.
+/// Continues a MIGRATE that has run at the owner of a strong keyspace. `reply` is the owner's: a final status, or the
+/// next round of keys to send.
 private func follow(_ reply: [UInt8], _ options: KeyMigrationRequest, _ call: inout Invocation) throws(CommandError) {
     guard reply.first == UInt8(ascii: "$"), let lineEnd = reply.firstIndex(of: 10) else {
         return reply.withView { call.reply.append(encoded: $0) }

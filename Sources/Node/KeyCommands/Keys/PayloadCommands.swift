@@ -118,7 +118,7 @@ enum RestoredValue: ~Copyable {
 
 @Sendable
 private func dump(_ call: inout Invocation) throws(CommandError) {
-    // A cold value has its size only once it is loaded.
+    // Look the key up first, because a cold value has its size only once it is loaded.
     let collection = call.key(1).peekCollection()
     // The payload of a stream is built from a list of its entries, in the order of their ids.
     let listedCount = collection?.type == .stream ? collection?.count ?? 0 : 0
@@ -224,7 +224,8 @@ private func restore(_ call: inout Invocation, _ options: RestoreOptions) throws
     call.reply.ok()
 }
 
-/// The yield flag applies to a whole draft, so this command is not allowed in MULTI or scripts.
+/// Restores a key so that concurrent writes win over it. That flag applies to a whole draft, so this command is not
+/// allowed in MULTI or scripts.
 @Sendable
 private func restoreYielding(_ call: inout Invocation) throws(CommandError) {
     // A strong key has no concurrent writes.

@@ -34,7 +34,8 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     let options = try ScanOptions(call.arguments, from: 2, of: nil)
     let resumed = era.resuming(given)
     if resumed == nil, call.scopedPartitions.map({ !$0.contains(0) }) ?? (CursorAuthor(call) != nil) {
-        // Another home may have the first partition. The next call is routed there.
+        // Restart with an empty reply: the first partition may have another home, to which the next call is then
+        // routed.
         call.reply.array(2)
         call.reply.bulk(Int64(era.mark))
         return call.reply.array(0)
@@ -48,7 +49,8 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     walk.stopsAtScopeEnd = call.scopedPartitions != nil
     let reachesStrongKeys = walk.stopsAtScopeEnd || listed?.contains(0) ?? true
     if !call.partitions.isSingle, reachesStrongKeys, call.node.cluster.keyspaces.generation != 0 {
-        // The client's own node may have finished an adoption that this one has not.
+        // Include the keyspaces that are still adopting here, because the client's own node may already have finished
+        // the adoption.
         let contents = call.node.cluster.keyspaces.contents
         let adopting = contents.adopting.filter { $0.definition.database == call.session.database }
         let later = options.pattern.withView {
@@ -72,9 +74,10 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(walk.limited(to: listed))
 }
 
-/// A scan lists the CRDT keys first, so it would miss the keys that a RELEASE moves behind its cursor. Therefore the
-/// lowest bits of a cursor count the keyspaces that have ended, and a call ends at a position that leaves them free. A scan with
-/// another count starts again. So does one that an ADOPT has sent to a keyspace with a cursor for CRDT keys.
+/// Detects that keys have changed sides during a SCAN. A scan lists the CRDT keys first, so it would miss the keys that
+/// a RELEASE moves behind its cursor. Therefore the lowest bits of a cursor count the keyspaces that have ended, and a
+/// call ends at a position that leaves these bits free. A scan whose cursor has another count starts again. So does one
+/// that an ADOPT has sent to a keyspace with a cursor for CRDT keys.
 private struct ScanEra {
     /// The low bits that this era puts into a cursor; 0 inside a strong keyspace.
     let mark: UInt64
@@ -95,7 +98,7 @@ private struct ScanEra {
         return position > ~fineMask ? nil : (position + fineMask) & ~fineMask
     }
 
-    /// Nil if the scan has to start again.
+    /// The cursor without its era bits; nil if it is from another era, so that the scan has to start again.
     func resuming(_ cursor: UInt64) -> UInt64? {
         guard cursor != 0, ScanCursor(cursor) != nil || KeyspaceCursor(cursor) != nil else { return cursor }
         let given = cursor & Self.mask
@@ -118,8 +121,8 @@ extension Invocation {
     }
 }
 
-/// The cursor is `process-{tag}-number`. Cluster clients route it like a key, by its tag. A position within a partition
-/// is valid only in the process that made it, so any other returns that partition whole.
+/// CLUSTERSCAN. The cursor is `process-{tag}-number`. Cluster clients route it like a key, by its tag. A position
+/// within a partition is valid only in the process that made it, so any other process returns that partition whole.
 @Sendable
 private func scanCluster(_ call: inout Invocation) throws(CommandError) {
     let options = try ScanOptions(call.arguments, from: 2, of: nil, takesSlot: true)
@@ -162,7 +165,7 @@ private let partitionTags: [String] = {
 }()
 
 private final class ScanWalk: Walk {
-    /// Set for CLUSTERSCAN, whose cursors begin with it.
+    /// The identifier of this process, with which CLUSTERSCAN's cursors begin; nil for SCAN.
     var process: String?
     var finishesPartition = false
     var author: CursorAuthor?
@@ -170,7 +173,8 @@ private final class ScanWalk: Walk {
     /// Whether the call ends at the first partition outside its scope, so that the cursor names that partition and its
     /// home continues. Otherwise such partitions are skipped.
     var stopsAtScopeEnd = false
-    /// Set once the call has enough keys, and only has to reach a position that its cursor can name.
+    /// The position at which the call will stop. Set once it has enough keys, and only has to reach a position that its
+    /// cursor can name.
     private var end: UInt64?
     private let database: Int
     private let options: ScanOptions

@@ -37,7 +37,7 @@ private struct SortRequest {
     /// ALPHA: compare as bytes, not as numbers.
     private(set) var isAlphabetic = false
     private(set) var offset: Int64 = 0
-    /// Negative for all.
+    /// The count of LIMIT; negative means all elements.
     private(set) var limit: Int64 = -1
     private(set) var by: SortPattern?
     /// BY without an asterisk: do not sort.
@@ -78,7 +78,8 @@ private struct SortRequest {
         }
     }
 
-    /// Sets are unordered, but a stored result must be deterministic.
+    /// Forces an ALPHA sort of the elements themselves. Used for sets, which are unordered, when the result must be
+    /// deterministic.
     mutating func sortAlphabetically() {
         keepsOrder = false
         isAlphabetic = true

@@ -70,7 +70,8 @@ private func swapDatabases(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Walk {
-    /// Where the replies of several nodes are added up, strong keys count as part of the first partition.
+    /// Whether this walk's reply includes the strong keys. Where the replies of several nodes are added up, strong keys
+    /// count as part of partition 0, so that they are counted once.
     var coversStrongKeys: Bool { covered?.contains(0) ?? true }
 }
 
@@ -317,8 +318,9 @@ extension Invocation {
 
 private final class FlushWalk: Walk {
     private let databases: Range<Int>
-    /// Set if the definitions of the search indexes go with the keys, as in Redis. Every home removes them, so that a
-    /// client finds them gone on the node that it asks next. The full sync of a followed Redis would not restore them.
+    /// Set if the flush also removes the definitions of the search indexes, as in Redis. Every home removes them, so
+    /// that a client finds them gone on the node that it asks next. Nil for a flush from a followed Redis, whose full
+    /// sync would not restore them.
     private let indexingNode: Node?
     private var hasFlushedKeys = false
     private var hasRemovedAny = false

@@ -61,7 +61,8 @@ extension Invocation {
                 "TRYAGAIN this node cannot make the budget yet: it is joining or isolated, or the members are forgetting a deleted one, which waits for a member that is down"
             )
         }
-        // The other nodes leave unused what this one spends beyond its share.
+        // Restore the remaining tokens. This node may spend beyond its share here; the other nodes then leave that
+        // excess unused.
         guard let left, let quota = quota(key) else { return }
         if rule.kind == .budget { quota.restore(balance: left) } else { quota.spend(max(quota.remaining - left, 0)) }
     }
@@ -101,7 +102,7 @@ private func set(_ call: inout Invocation) throws(CommandError) {
         let rule = QuotaRule(kind, limit: limit, windowMilliseconds: window, burst: burst, isApproximate: isApproximate)
     else { throw .quotaBucket }
     let key = call.key(1)
-    // An INCR that arrived before the rule has created a counter.
+    // Also accept an integer string: an INCR that arrived before the quota was defined has created a counter.
     guard (key.type ?? .quota) == .quota || key.bytes(of: key.peek())?.canonicalInteger != nil else { throw .wrongType }
     let changeCount = call.quotaChangeCount
     if kind == .budget,

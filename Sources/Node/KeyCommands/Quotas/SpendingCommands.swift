@@ -44,7 +44,8 @@ extension Invocation {
 
     private var isRepeated: Bool { quotaContext.isRepeated }
 
-    /// Returns whether the client can wait.
+    /// Suspends the client until the quotas change or the time is up; nil uses the node's default time. Returns false,
+    /// and does nothing, if the client cannot wait.
     mutating func awaitTokens(since changeCount: UInt64, milliseconds: Int64?) -> Bool {
         let attempt = quotaContext.attempt
         let time = milliseconds ?? node.quotas.waitMilliseconds.load(ordering: .relaxed)
@@ -174,14 +175,16 @@ private func throttle(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     let found = call.quota(key)
     let quota = if let found, found.rule == rule { found } else { try call.makeQuota(key, rule) }
-    // The key expires, as in redis-cell. Its deadline is extended in large steps, because each is a write.
+    // Give the key a TTL, as redis-cell does. The deadline is extended in large steps, because each extension is a
+    // write.
     let period = Int64(rule.periodMilliseconds)
     if found == nil || (key.deadlineMilliseconds ?? .max) < call.nowMilliseconds + period + 10_000 {
         quota.setDeadline(milliseconds: call.nowMilliseconds + 2 * period + 60_000)
     }
     let verdict = call.take(amount, of: quota)
     if verdict == .waits { return }
-    // Removes the clock drift margin, which would round whole seconds up to the next.
+    // Converts to seconds, rounding up. It first removes the margin for clock drift, which would turn a whole second
+    // into the next.
     func seconds(_ milliseconds: Int64) -> Int64 {
         milliseconds <= 0
             ? milliseconds : max(Int64((Double(milliseconds - 2) / QuotaRule.driftFactor / 1000).rounded(.up)), 1)

@@ -167,7 +167,8 @@ private func help(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// The owners of strong keyspaces may have been asked first; see `CommandReach.kill`.
+    /// Kills the running script or function, unless the owner of a strong keyspace has already killed one; see
+    /// `CommandReach.kill`.
     func killScript(_ kind: ScriptKind) throws(CommandError) {
         if session.strong.gathered?.contains(where: { $0.first == UInt8(ascii: "+") }) == true { return }
         try node.scripts.kill(kind)

@@ -43,12 +43,12 @@ extension Invocation {
         return node.indexes.contents.dictionaries[arguments[1].array] ?? []
     }
 
-    /// Distinct, and in the order of their bytes.
+    /// The command's words, case-folded, without duplicates, and sorted by their bytes.
     fileprivate var namedWords: [[UInt8]] {
         Set(arguments.dropFirst(2).words.map(SpellCheck.folded)).sorted { $0.lexicographicallyPrecedes($1) }
     }
 
-    /// Nil removes them.
+    /// Stores these words in the dictionary that the first argument names. A nil `value` removes them.
     fileprivate func store(words: [[UInt8]], as value: [UInt8]?) {
         for word in words {
             let field = IndexRegistry.field(of: word, inDictionary: arguments[1].array)

@@ -33,7 +33,7 @@ let bitfieldCommands: [Command] = [
 private struct BitfieldReach {
     private(set) var operationCount = 0
     private(set) var writeCount = 0
-    /// The range of bytes written, if it is contiguous.
+    /// The bytes written are `writtenFirst..<writtenEnd`, unless `isScattered` says that they are not contiguous.
     private(set) var writtenFirst = 0
     private(set) var writtenEnd = 0
     private(set) var isScattered = false
@@ -109,7 +109,7 @@ private struct BitfieldEditor: ~Copyable {
     private var scattered: [Int: UInt8] = [:]
     /// The same changes in order.
     private var parts: [(offset: Int, bytes: [UInt8])] = []
-    /// The range of bytes changed.
+    /// The changed bytes lie in `changedFirst..<changedEnd`.
     private var changedFirst = Int.max
     private var changedEnd = 0
 

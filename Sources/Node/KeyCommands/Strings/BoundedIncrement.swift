@@ -19,7 +19,7 @@ let boundedIncrementCommands: [Command] = [
 ]
 
 private struct IncrementRequest {
-    /// Argument indices.
+    /// The argument indexes of the increment, LBOUND and UBOUND; nil where the option is absent.
     private var amount: Int?, lowest: Int?, highest: Int?
     private(set) var isFloat = false
     private(set) var saturates = false
@@ -57,7 +57,8 @@ private struct IncrementRequest {
         if case .at(let milliseconds) = try expiry.change(call) { deadline = milliseconds }
     }
 
-    /// `failure` completes the error for an argument that `parse` rejects.
+    /// Parses the increment and the bounds. If `parse` rejects an argument, the error reads "ERR name is not " and then
+    /// `failure`.
     func numbers<Number: ExpressibleByIntegerLiteral & Comparable>(
         _ arguments: Arguments, within limits: ClosedRange<Number>, _ failure: StaticString,
         parse: (ByteView) -> Number?

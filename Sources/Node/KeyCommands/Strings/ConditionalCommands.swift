@@ -55,7 +55,7 @@ struct ValueCondition {
         self.operand = operand
     }
 
-    /// A missing key is unequal to everything.
+    /// Whether the key meets the condition. A missing key is unequal to everything.
     func holds(for key: KeyHandle) throws(CommandError) -> Bool {
         let value = key.peek()
         if value.isMissing { return test == .unequal || test == .unequalDigest }

@@ -43,7 +43,7 @@ let stringRangeCommands: [Command] = [
 ]
 
 extension StringValue {
-    /// 0 where there is no value.
+    /// The string's length in bytes; 0 for a missing key.
     func length() throws(CommandError) -> Int {
         switch self {
         case .missing: 0

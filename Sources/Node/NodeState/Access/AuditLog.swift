@@ -14,10 +14,10 @@ public struct AuditEntry: Sendable {
     public let address: String
     public let command: String
     public let outcome: Outcome
-    /// How often the user has done this in a row from that host, from `unixMilliseconds` on.
+    /// How many times in a row the user has sent this command from this host, from `unixMilliseconds` on.
     public fileprivate(set) var count = 1
 
-    /// A later repetition gets an entry of its own, so that its time is known.
+    /// A repetition after more than this time gets an entry of its own, so that its time is known.
     public static let repeatMillisecondsMax: Int64 = 60_000
 
     fileprivate func isRepeated(by next: AuditEntry) -> Bool {
@@ -25,7 +25,7 @@ public struct AuditEntry: Sendable {
             && 0...Self.repeatMillisecondsMax ~= next.unixMilliseconds &- unixMilliseconds
     }
 
-    /// A client may use several connections.
+    /// The client's address without the port, because a client may use several connections.
     private var host: Substring { address[..<(address.lastIndex(of: ":") ?? address.endIndex)] }
 
     /// The user, the name of the command, and its subcommand or first argument.
@@ -95,7 +95,7 @@ public final class AuditLog: Sendable {
         var refusals = KeptEntries()
         var refusalsOfMinute = (minute: Int64(0), count: 0)
         var unwritten: [AuditEntry] = []
-        /// The writer has a copy of these first entries of `unwritten`, so their counts must not change.
+        /// How many leading entries of `unwritten` the writer has a copy of. Their counts must not change.
         var takenCount = 0
         var lostCount = 0
         var wakeWriter: (@Sendable () -> Void)?
@@ -116,7 +116,7 @@ public final class AuditLog: Sendable {
     }
 
     private let state = Guarded(State())
-    /// Why the file cannot be written.
+    /// Why the audit file cannot be written; nil while it can.
     public let failure = Guarded<String?>(nil)
 
     private static let unwrittenMax = 20_000
@@ -129,7 +129,7 @@ public final class AuditLog: Sendable {
         }
     }
 
-    /// The entries that the file will never get, because too many were waiting for it.
+    /// The number of entries that the file will never get, because too many were waiting to be written.
     public var lostCount: Int { state.withLock { $0.lostCount } }
 
     public func attachWriter(earlier: [AuditEntry], wake: @escaping @Sendable () -> Void) {
@@ -141,7 +141,7 @@ public final class AuditLog: Sendable {
 
     public var hasUnwritten: Bool { state.withLock { !$0.unwritten.isEmpty } }
 
-    /// The entries stay until `noteWritten`.
+    /// Returns the entries for the file. They stay queued until `noteWritten`.
     public func takeUnwritten() -> [AuditEntry] {
         state.withLock { state in
             state.takenCount = state.unwritten.count
@@ -175,7 +175,8 @@ public final class AuditLog: Sendable {
                 outcome: .loginFailed))
     }
 
-    /// The joiner has not logged in, so the entry names the user who invited it.
+    /// Records that a new node has redeemed an invitation. That node has not logged in, so the entry names the user who
+    /// invited it.
     public func addRedemption(of name: String, inviter: String, _ session: borrowing Session, nowMilliseconds: Int64) {
         add(
             AuditEntry(
@@ -227,14 +228,15 @@ extension CommandSpec {
                 "on", "off", "nopass", "reset", "resetpass", "resetkeys", "resetchannels", "allkeys", "allchannels",
                 "allcommands", "nocommands", "clearselectors",
             ]
-            // Several rules in one argument are an error, but a failed command is recorded too.
+            // Look for passwords in every word: several rules in one argument are an error, but a failed command is
+            // recorded too.
             let parts = rule.utf8.split { $0 <= UInt8(ascii: " ") || $0 == UInt8(ascii: "(") }
             if parts.contains(where: { "><#!".utf8.contains($0.first ?? 0) }) { return true }
             return index > 2 && !keywords.contains(rule) && rule.first.map("+-~%&(".contains) != true
         case "a2.invite": return index > 1
         case "function|load", "function|restore": return index > 1 && arguments[index].count > "replace".count
         case "a2.records|set": return hides(index, of: arguments)
-        // A rejected address may be a URI with a password.
+        // Also hide any argument with an "@", because a rejected address may be a URI with a password.
         default: return hides(index, of: arguments) || arguments[index].firstIndex(of: UInt8(ascii: "@")) != nil
         }
     }

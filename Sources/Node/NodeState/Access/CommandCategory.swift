@@ -18,7 +18,7 @@ public enum CommandCategory: String, CaseIterable, Sendable {
 }
 
 extension CommandSpec {
-    /// A pure container belongs to no group category.
+    /// Whether the command only groups subcommands. Such a container does not get its group's category.
     private var onlyContains: Bool { !subcommands.isEmpty && arity == -2 }
 
     private var groupCategory: CommandCategory? {

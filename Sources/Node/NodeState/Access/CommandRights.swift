@@ -6,12 +6,12 @@ public struct CommandRights: Equatable, Sendable {
     private var beginsWithAll = false
     /// Lowercased; rules overridden by a later rule are dropped.
     private var rules: [String] = []
-    /// By `CommandSpec.index`.
+    /// Whether each command is allowed, by `CommandSpec.index`.
     private(set) var rows: [Bool]
     /// Commands that are allowed only with one of these first arguments, as in +select|0.
     private var firstArguments: [Int: Set<String>] = [:]
 
-    /// Unimplemented commands that ACL rules written for Redis may name.
+    /// Redis commands that ACL rules may name even if the command table lacks them.
     private static let commandsOfRedis: Set = [
         "asking", "failover", "migrate", "pfdebug", "pfselftest", "restore-asking", "swapdb",
     ]
@@ -72,7 +72,7 @@ public struct CommandRights: Equatable, Sendable {
         firstArguments[index] = nil
     }
 
-    /// The commands that both allow, expressed by appending rules to these.
+    /// The commands that both sets of rights allow, expressed by appending rules to this one's.
     func intersection(_ other: CommandRights) -> CommandRights {
         var common = self
         // A container precedes its subcommands, so their rules override the effect of its rule.

@@ -100,7 +100,8 @@ public struct Selector: Equatable, Sendable {
         keys.contains { $0.use.isSuperset(of: use) && Self.matches($0.pattern, key) }
     }
 
-    /// A pattern that matches the prefix and ends in a wildcard matches all keys that begin with it.
+    /// Whether one rule allows this use of every key that begins with `prefix`. The test is conservative: the rule's
+    /// pattern must match the prefix and end in a wildcard.
     func allows(keysWithPrefix prefix: ByteView, _ use: KeyUse) -> Bool {
         keys.contains { rule in
             let endsInWildcard =
@@ -111,7 +112,8 @@ public struct Selector: Equatable, Sendable {
         }
     }
 
-    /// A pattern subscription must match a rule literally.
+    /// Whether a rule allows the channel. A pattern subscription must equal a rule literally, unless all channels are
+    /// allowed.
     func allows(channel: ByteView, isPattern: Bool) -> Bool {
         channels.contains {
             isPattern ? $0 == Self.everything || $0.withView { $0 == channel } : Self.matches($0, channel)

@@ -21,7 +21,7 @@ public struct UserFact: Hashable, Sendable {
         case password, key, channel
     }
 
-    /// How often the user has been deleted. Only facts of the latest incarnation count, so a concurrent edit of the
+    /// How often the user has been deleted. Only facts with the highest `life` count, so a concurrent edit of the
     /// deleted user grants the new one nothing.
     public var life: UInt64 = 0
     public let field: Field

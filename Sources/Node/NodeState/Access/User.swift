@@ -29,7 +29,7 @@ public final class User: Sendable {
     /// For the default user: whether a new connection needs no AUTH.
     public var admitsAll: Bool { rules.admitsAll }
 
-    /// Whether a login that presented this would succeed now.
+    /// Whether a login with this credential would succeed now.
     public func accepts(_ credential: Credential) -> Bool {
         switch credential {
         case .none: admitsAll
@@ -55,7 +55,8 @@ public enum Credential: Sendable {
 
 public final class Access: Sendable {
     private let selectors: [Selector]
-    /// The first selector's commands and its ~prefix* rules, which decide most calls.
+    /// The first selector's permission for each command (`rows`) and its ~prefix* rules (`prefixes`), which decide most
+    /// calls.
     private let rows: [Bool]
     private let prefixes: [[UInt8]]
 
@@ -66,7 +67,8 @@ public final class Access: Sendable {
             .map { Array($0.pattern.dropLast()) }.filter { !$0.contains(where: "*?[\\".utf8.contains) }
     }
 
-    /// The ACL check for the fast path, MULTI, EXEC, scripts and blocked clients. The arity is already checked.
+    /// Why the call is denied; nil if it is allowed. This is the ACL check for the fast path, MULTI, EXEC, scripts and
+    /// blocked clients. The arity must be valid.
     @inline(never)
     public func denial(_ command: CommandSpec.Reference, _ arguments: Arguments) -> Denial? {
         if command.pointee.hasSingleKey, rows[command.pointee.index] {
@@ -108,7 +110,8 @@ public final class Access: Sendable {
         }
     }
 
-    /// For a name that is treated as a key, although the row of the command has none.
+    /// Whether one selector allows the call and this use of `name`, which is treated as a key although the command
+    /// declares none.
     public func allows(_ command: CommandSpec.Reference, _ arguments: Arguments, name: ByteView, _ use: KeyUse) -> Bool
     {
         selectors.contains { $0.commands.allows(command, arguments) && $0.allows(key: name, use) }
@@ -121,9 +124,9 @@ public final class Access: Sendable {
 
 /// The keys that a command such as KEYS may show: those that a pattern matches, for reading or for writing.
 public struct ListableKeys: Sendable {
-    /// Nil for a user without restrictions.
+    /// The selectors whose key patterns count; nil for a user without restrictions.
     fileprivate let selectors: [Selector]?
-    /// See `KeyspaceRegistry.Contents.hiding`.
+    /// The keyspaces whose leftover CRDT keys must not be listed; see `KeyspaceRegistry.Contents.hiding`.
     public var hidden: [KeyspaceDefinition] = []
 
     public static let all = ListableKeys(selectors: nil)

@@ -64,7 +64,7 @@ public final class UserRegistry: Sendable {
 
     public func facts(of name: [UInt8]) -> Set<UserFact> { state.withLock { $0.facts[name] ?? [] } }
 
-    /// The incarnation that the next edit belongs to.
+    /// The `UserFact.life` that the next edit of this user gets: one higher than now if the user is deleted.
     public func nextLife(of name: [UInt8]) -> UInt64 {
         let facts = facts(of: name)
         return facts.life &+ (facts.current.contains(.deleted) ? 1 : 0)
@@ -133,7 +133,8 @@ public final class UserRegistry: Sendable {
         }
     }
 
-    /// The users arrive with the data, so they are provisional while the node loads that.
+    /// Marks the users as provisional while the node is loading, because they arrive with the data. Local users are not
+    /// affected.
     func noteLoading(_ isLoading: Bool) {
         state.withLock { state in
             guard exchange(&state.isNodeLoading, with: isLoading) != isLoading, !state.areLocal else { return }

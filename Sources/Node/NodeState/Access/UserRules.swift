@@ -67,7 +67,7 @@ public struct UserRules: Equatable, Sendable {
             passwords = []
         case (_, "reset"): self = UserRules(root.commands.table, allChannels: allChannels)
         case (_, "clearselectors"): selectors = []
-        // RESTORE always validates the whole payload.
+        // Accept and ignore the sanitize-payload rules, because RESTORE always validates the whole payload.
         case (nil, _), (_, "sanitize-payload"), (_, "skip-sanitize-payload"): break
         case (">", _): add(password: operand.withView(Self.hash))
         case ("#", _): add(password: try Self.checked(operand))

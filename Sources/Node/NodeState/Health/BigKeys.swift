@@ -11,7 +11,8 @@ public struct BigKeys: ~Copyable, Sendable {
 
     private static func bytesMin(dataBytes: Int) -> Int { max(dataBytes / 4, 4 << 20) }
 
-    /// Part of a partition's upkeep. The caller holds its lock.
+    /// Advances the search for the largest key in a partition that is large enough. Part of upkeep; the caller holds
+    /// the partition's lock.
     public func step(in partition: UnsafeMutablePointer<Partition>, databaseCount: Int, dataBytes: Int) {
         let isLarge = partition.pointee.usedBytes >= Self.bytesMin(dataBytes: dataBytes)
         guard isLarge || isSearching.load(ordering: .relaxed) else { return }

@@ -51,7 +51,7 @@ public struct StuckReader: Sendable {
     public let id: UInt64
     public let address: String
     public let unsentBytes: Int
-    /// By the steady clock.
+    /// When the socket stopped taking output, by the steady clock.
     public let sinceMilliseconds: Int64
 
     public init(id: UInt64, address: String, unsentBytes: Int, sinceMilliseconds: Int64) {

@@ -5,7 +5,8 @@ import A2Keyspace
 
 public final class ConflictLog: Sendable {
     public struct Row: Sendable {
-        /// See `WorkloadSummary.family`. It is `*` once there are too many rows.
+        /// The family of the row's keys; see `WorkloadSummary.family`. It is `*` for the row that collects the rest
+        /// once there are too many rows.
         public let prefix: WaitedKey
         public let kind: Conflict.Kind
         public fileprivate(set) var count = 0
@@ -114,7 +115,8 @@ public final class ConflictLog: Sendable {
         return prefix
     }
 
-    /// Call for a sample of the commands that may have several keys.
+    /// Samples which keys clients use together in one command or transaction, for `protectingPrefix`. Call it for a
+    /// sample of the commands that may have several keys.
     public func noteKeys(_ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session) {
         var keys: [[UInt8]] = []
         func add(_ command: CommandSpec.Reference, _ arguments: Arguments) {

@@ -1,5 +1,6 @@
-/// Predicts when a resource runs out. A load, a snapshot or a burst is no trend: what is free has to shrink in each of
-/// several periods, and the slowest of those rates counts. Short periods find a fast leak, and long ones a slow leak.
+/// Predicts when a resource runs out. A bulk load, a snapshot or a burst must not look like a trend, so the free amount
+/// has to shrink in each of several periods, and the slowest of those rates is used. Short periods find a fast leak,
+/// and long ones a slow leak.
 
 public struct Forecast: Sendable {
     public enum Resource: String, CaseIterable, Sendable {
@@ -50,7 +51,8 @@ public struct Forecast: Sendable {
     private var series: [Series]
     private var free = 0
 
-    /// Applications load data for minutes, but open their connections within seconds.
+    /// Applications load data for minutes, but open their connections within seconds. So the shortest periods predict
+    /// only five minutes ahead for memory and disk, and an hour for connections and descriptors.
     public init(of resource: Resource) {
         series = [
             Series(periodMilliseconds: 3000, horizonMilliseconds: resource.isInBytes ? 300_000 : 3_600_000),

@@ -7,14 +7,15 @@ public final class HealthMonitor: Sendable {
         public let health: NodeHealth
         /// The monotonic time until which the report counts as current.
         fileprivate var expiryMilliseconds: Int64
-        /// The peer's clock leads by at least this much: the report's delay can only hide a lead.
+        /// A lower bound of how far the peer's wall clock is ahead of this node's. The report's time in transit makes
+        /// the lead look smaller than it is.
         public let clockLeadMilliseconds: Int64
     }
 
     public let activity = Guarded(RecentActivity())
     public let forecasts = Guarded(Forecast.Resource.allCases.map { (resource: $0, forecast: Forecast(of: $0)) })
     public let idleGroups = IdleGroups()
-    /// Why the process could not start with its present files, by the kind of file.
+    /// The errors in files that would make a restart of this node fail, keyed by "configuration" or "certificate".
     public let startObstacles = Guarded<[String: String]>([:])
     public let history = Guarded(FindingHistory())
     public let bigKeys = BigKeys()
@@ -32,9 +33,11 @@ public final class HealthMonitor: Sendable {
     private let own = Guarded<(health: NodeHealth, number: Int)?>(nil)
     private let peers = Guarded<[Replica: PeerReport]>([:])
 
-    /// The figure that tells the runs of a node apart.
+    /// The name of the health report's figure that holds the start time of the process, by which peers notice a
+    /// restart.
     public static let startFigure = "started-ms"
-    /// The figure for `MemoryBudget.roomForPeersBytes`, in megabytes. A node that makes room by itself has none.
+    /// The name of the health report's figure for `MemoryBudget.roomForPeersBytes`, in megabytes. A node that frees
+    /// memory by itself omits the figure.
     public static let roomFigure = "memory-room-mb"
     private static let reportAgeMillisecondsMax: Int64 = 15_000
 

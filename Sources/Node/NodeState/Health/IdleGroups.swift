@@ -52,7 +52,8 @@ public final class IdleGroups: Sendable {
         }
     }
 
-    /// The longest backlog first.
+    /// The groups that have delivered nothing for at least ten seconds while their unread entries grew, those with the
+    /// most unread entries first.
     public func stopped(nowMilliseconds now: Int64) -> [Group] {
         groups.withLock { $0 }.filter {
             $0.seenMilliseconds - $0.sinceMilliseconds >= Self.idleMillisecondsMin && now <= $0.expiryMilliseconds

@@ -11,7 +11,8 @@ public struct ClientOrigin: Hashable, Sendable {
         name = Array(session.name.prefix(64))
     }
 
-    /// A name has only printable characters.
+    /// The host and the client's name, for reports. The name needs no escaping, because it has only printable
+    /// characters.
     public var text: String { (host.isEmpty ? "this machine" : host.text) + (name.isEmpty ? "" : " (\(name.text))") }
 }
 
@@ -19,7 +20,7 @@ public struct LoadSample: Sendable {
     public enum Measure: Sendable { case requests, ticks, bytes, misses, writtenBytes }
 
     public let row: Int
-    /// The first key.
+    /// The command's first key; nil if it has none.
     public private(set) var key: [UInt8]?
     public let client: ClientOrigin
     /// The number of commands that this sample represents.
@@ -108,10 +109,12 @@ public struct LoadSampler {
 
     public init() {}
 
-    /// The next command has to be sampled too.
+    /// Whether the counters have been read after the first command of a pair, so that the very next command has to be
+    /// sampled too.
     public var needsNext: Bool { before != nil }
 
-    /// Returns the weight, the reply's length and the misses of this command, if it is to be recorded.
+    /// Takes one sampled command, and the counters after it. Returns its weight, reply length and misses if it is the
+    /// second command of a pair. Otherwise returns nil, and carries its weight over to the next result.
     public mutating func take(weight added: Int, ticks: UInt64, _ after: Counters)
         -> (weight: Int, replyBytes: Int, misses: Int)?
     {

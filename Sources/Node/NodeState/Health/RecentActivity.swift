@@ -35,7 +35,7 @@ public struct RecentActivity: Sendable {
         /// How long the clients of applications have waited for replies. `longWaits` has the long waits by cause.
         public var waits = LoopStatistics.Row()
         public var longWaits = FrequentValues<WaitCause>()
-        /// The periods in which at least one wait in a hundred was long.
+        /// The number of one-second periods in which at least one wait in a hundred was long.
         public fileprivate(set) var slowPeriodCount = 0
         public var failures = FrequentValues<CommandFailure>()
         public var refusals = FrequentValues<ConnectionFailure>()
@@ -150,7 +150,8 @@ public struct RecentActivity: Sendable {
     }
 }
 
-/// CONFIG RESETSTAT resets some counters.
+/// The increase of a counter. If the counter has fallen, CONFIG RESETSTAT has reset it, and its whole value is the
+/// increase.
 private func growth(_ current: UInt64, _ former: UInt64) -> UInt64 { current >= former ? current - former : current }
 
 extension LoopStatistics.Row {

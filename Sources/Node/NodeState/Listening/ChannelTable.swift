@@ -43,7 +43,7 @@ public final class ChannelTable: Sendable {
         for loop in counts.indices where counts[loop] > 0 { clientEvents.post(.message(publication), to: loop) }
     }
 
-    /// Includes pattern subscribers.
+    /// The number of this node's subscriptions that get a message on the channel, including those by pattern.
     public func receiverCount(of channel: Topic) -> Int { state.withLock { $0.receivers(of: channel).reduce(0, +) } }
 
     public func subscriberCount(of channel: Topic) -> Int { state.withLock { $0.channels[channel]?.reduce(0, +) ?? 0 } }

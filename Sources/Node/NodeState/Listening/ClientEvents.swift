@@ -22,7 +22,8 @@ public struct ClientAddress: Hashable, Sendable {
 public struct Publication: Sendable {
     public let channel: Topic
     public let payload: [UInt8]
-    /// The end of this node's backlog at the time of publishing.
+    /// The end of this node's backlog when the message was published. The writes that preceded the message are before
+    /// this position.
     public let position: UInt64
 
     public init(_ channel: Topic, _ payload: [UInt8], position: UInt64) {
@@ -58,7 +59,7 @@ public enum ClientEvent: Sendable {
     case message(Publication)
     /// A tracked key has changed. `prefix` and `isStrong` are set only for BCAST.
     case invalidate(ClientAddress, key: [UInt8], prefix: [UInt8]?, isStrong: Bool = false)
-    /// To all tracking clients of the loop.
+    /// Tells all tracking clients of the loop to drop their whole cache.
     case invalidateAll
     /// An invalidation for the target of a REDIRECT. Nil means all keys.
     case redirected(ClientAddress, keys: [[UInt8]]?)

@@ -9,9 +9,10 @@ public final class WaitQueue {
     /// Includes finished waiters, which are removed once they reach the front or form the majority.
     public fileprivate(set) var waiters: ArraySlice<Waiter> = []
     fileprivate var waitingCount = 0
-    /// A message asking a loop to check the key is pending.
+    /// A `ClientEvent.look` for this key has been posted to a loop, and not handled yet.
     public var isLookPending = false
-    /// Stream readers do not compete for entries, and group readers must be notified if the key is deleted.
+    /// Whether a client has blocked on this key as a stream. Then every waiter is checked, not just the first: stream
+    /// readers do not compete for entries, and group readers must be notified if the key is deleted.
     public fileprivate(set) var hasReaders = false
 
     public var first: Waiter? {
@@ -67,7 +68,8 @@ public final class PartitionListeners: @unchecked Sendable {
             .look(key, first.destination.map { PartitionSet($0.partition) } ?? PartitionSet()), to: first.client.loop)
     }
 
-    /// Any remote frame may be the one that an ordered stream reader is waiting for.
+    /// Asks the loops to recheck the `stalled` keys that have stream readers. Any frame from a peer may be the one that
+    /// an ordered stream reader is waiting for.
     public func wakeStalledReaders(_ clientEvents: ClientEvents) {
         if stalled.isEmpty { return }
         let streams = stalled.filter { queues[$0].map { $0.hasReaders && !$0.isLookPending } == true }

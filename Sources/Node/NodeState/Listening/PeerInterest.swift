@@ -22,7 +22,8 @@ public final class PeerInterest: Sendable {
     }
 
     private struct State {
-        /// Local topics, each with the last time that this node or a peer started or stopped sharing it.
+        /// The topics of this node's clients, each with its number of uses and the last time that this node or a peer
+        /// started or stopped sharing it.
         var own: [Topic: (uses: Int, changedMilliseconds: Int64)] = [:]
         var peers: [Peer] = []
         var news = News()
@@ -102,7 +103,8 @@ public final class PeerInterest: Sendable {
 
     private var pauses: Bool { !Faults.injected.contains(.omitsPause) }
 
-    /// Nil if no peer consumes the queue.
+    /// The schedule by which this node, `own`, and the peers that consume the queue take turns. Nil if no peer consumes
+    /// it, or if turns are disabled.
     public func turns(of queue: Topic, own: UInt8) -> Turns? {
         let turn = turnMilliseconds.load(ordering: .relaxed)
         let queue = queue.abridged
@@ -116,8 +118,9 @@ public final class PeerInterest: Sendable {
         }
     }
 
-    /// Before a stream goes back to Redis, one node delivers all entries in their order, which closes the gaps that the
-    /// turns have left. `generation` identifies the phase of the migration.
+    /// Changes `turns` so that the node with the lowest id has the only turn. Before a stream goes back to Redis, that
+    /// node delivers all entries in their order, which closes the gaps that the turns have left. `generation`
+    /// identifies the phase of the migration.
     public func leaveToOneNode(_ turns: inout Turns, generation: UInt64, _ nowMilliseconds: Int64) {
         let since = oneNodeSince.withLock { known in
             if known.generation != generation { known = (generation, nowMilliseconds) }
@@ -125,7 +128,8 @@ public final class PeerInterest: Sendable {
         }
         turns.nodes = Array(turns.nodes.prefix(1))
         turns.turnMilliseconds = .max
-        // The other nodes have to hear of the migration, and then their last deliveries have to arrive.
+        // A longer pause, because the other nodes have to hear of the migration, and then their last deliveries have to
+        // arrive.
         turns.pauseMilliseconds *= 3
         turns.changedMilliseconds = max(turns.changedMilliseconds, since)
     }
@@ -142,7 +146,8 @@ public final class PeerInterest: Sendable {
         }
     }
 
-    /// All local topics, to be sent on a new link.
+    /// All local topics, to be sent on a new link. From the first call on, changes of the topics are queued for the
+    /// peers too.
     public func everything() -> [InterestChange] {
         state.withLock { state in
             state.isFollowed = true
@@ -165,7 +170,8 @@ public final class PeerInterest: Sendable {
         }
     }
 
-    /// The estimate rises immediately and decays slowly.
+    /// Updates the estimate of how long a pop on that peer takes to become visible here. The estimate rises immediately
+    /// and decays slowly.
     public func note(delayMilliseconds delay: Int64, of node: UInt8) {
         state.withLock { state in
             let place = state.place(of: node)

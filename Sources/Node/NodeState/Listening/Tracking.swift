@@ -12,10 +12,11 @@ public struct Tracking {
     public var mode = Mode.everyRead
     public var redirect: UInt64?
     public var isRedirectBroken = false
-    /// NOLOOP.
+    /// NOLOOP: the client gets no invalidations for its own writes.
     public var skipsOwnWrites = false
     public var prefixes: [[UInt8]] = []
-    /// CLIENT CACHING applies to the next command or transaction.
+    /// Set by CLIENT CACHING for the next command or transaction: its reads are tracked under OPTIN, and not tracked
+    /// under OPTOUT.
     public var hasException = false
 
     public init() {}
@@ -26,7 +27,7 @@ public struct Tracking {
 
 public struct Tracker: Hashable, Sendable {
     public let address: ClientAddress
-    /// Under NOLOOP, the client's `Session.writerID`.
+    /// The `Session.writerID` whose writes cause no invalidation for this client: its own under NOLOOP, otherwise nil.
     let skippedWriter: UInt64?
 
     public func hears(writeOf client: UInt64?) -> Bool { skippedWriter == nil || skippedWriter != client }
@@ -55,7 +56,7 @@ public final class TrackingTable: Sendable {
     private let audience: Audience
     private let switches = Atomic<UInt64>(0)
     private let strongReaders = Guarded(KeyReaders())
-    /// Every connection, for REDIRECT.
+    /// The address of every connection by client id, so that CLIENT TRACKING REDIRECT can find its target.
     public let addresses = Guarded<[UInt64: ClientAddress]>([:])
     public let keyCount = Atomic<Int>(0)
     public let itemCount = Atomic<Int>(0)
@@ -66,7 +67,8 @@ public final class TrackingTable: Sendable {
     public var clientCount: Int { state.withLock { $0.clients.count } }
     public var prefixCount: Int { state.withLock { $0.prefixes.count } }
 
-    /// Odd while any client tracks. It only rises, so the owner of a strong keyspace knows which request is newer.
+    /// Rises when the first client turns tracking on and when the last turns it off, so it is odd while any client
+    /// tracks. It never falls, so the owner of a strong keyspace can tell which of two requests is newer.
     public var generation: UInt64 { switches.load(ordering: .relaxed) }
 
     func isOverLimit(_ node: Node) -> Bool {
@@ -87,7 +89,7 @@ public final class TrackingTable: Sendable {
         state.withLock { state in trackers.filter { state.clients.contains($0.address.client) } }
     }
 
-    /// Nil turns tracking off.
+    /// Replaces the session's tracking options, and registers its BCAST prefixes. Nil turns tracking off.
     public func set(_ tracking: Tracking?, of session: UnsafeMutablePointer<Session>) {
         let former = session.pointee.tracking?.prefixes ?? []
         let client = session.pointee.id
@@ -124,7 +126,7 @@ public final class TrackingTable: Sendable {
 }
 
 extension TrackingTable {
-    /// Call before the read is sent to the key's owner.
+    /// Records that the client may cache this strong key. Call before the read is sent to the keyspace's owner.
     public func remember(strongKey key: ByteView, readBy tracker: Tracker, _ node: Node) {
         strongReaders.withLock { $0.remember(key, readBy: tracker, node) }
     }
@@ -134,7 +136,8 @@ extension TrackingTable {
         if audience[.tracking] { broadcast(key, isStrong: true, writtenBy: client, node.clientEvents) }
     }
 
-    /// After a flush of strong keys, or when writes to them may have been missed.
+    /// Forgets the readers of all strong keys, and invalidates the whole cache of every tracking client. Call after a
+    /// flush of strong keys, or when writes to them may have been missed.
     public func invalidateStrongKeys(_ node: Node) {
         strongReaders.withLock { $0.removeAll(node) }
         if generation & 1 == 0 { return }
@@ -145,7 +148,8 @@ extension TrackingTable {
 }
 
 extension PartitionListeners {
-    /// Must run under the same lock acquisition as the read, or a write in between would not invalidate the key.
+    /// Records that the client may cache this key. The partition must stay locked from the read until this call, or a
+    /// write in between would not invalidate the key.
     public func remember(_ key: ByteView, readBy tracker: Tracker, _ node: Node) {
         trackers.remember(key, readBy: tracker, node)
         partition.pointee.hasTrackers = true
@@ -187,7 +191,8 @@ struct KeyReaders {
         }
         var readers = exchange(&rows[row].readers, with: [])
         let before = readers.count
-        // Prune, or a key that is never written would retain every client that ever read it.
+        // Drop the clients that no longer track before the set grows, or a key that is never written would retain every
+        // client that ever read it.
         if before >= 64, before == readers.capacity, !readers.contains(tracker) {
             readers = node.listeners.tracking.stillTracking(readers)
         }
@@ -218,7 +223,8 @@ struct KeyReaders {
         node.listeners.tracking.count(keys: -1, nameBytes: -key.count, node)
     }
 
-    /// Invalidates keys while the table exceeds `tracking-table-max-keys`, or its share of the memory.
+    /// Invalidates up to 64 keys, other than `spared`, while the table exceeds `tracking-table-max-keys` or its share
+    /// of the memory.
     mutating func trim(_ node: Node, sparing spared: [UInt8]? = nil) {
         for _ in 0..<64 {
             guard node.listeners.tracking.isOverLimit(node), rows.contains(where: { $0.key != spared }) else { return }

@@ -25,14 +25,15 @@ public final class Waiter: @unchecked Sendable {
     public let database: Int
     public let protocolVersion: UInt8
     public let command: Transaction
-    /// Without duplicates.
+    /// The keys that the client waits on, without duplicates.
     public let keys: [WaitedKey]
     public let type: ValueType
     /// 0 means no timeout.
     public let timeoutMilliseconds: Int64
     /// The destination of BLMOVE.
     public let destination: WaitedKey?
-    /// The command that restores what was popped for this client. Written by the thread that claimed the waiter.
+    /// The command that pushes back the elements popped for this client, in case the reply cannot be delivered; empty
+    /// if there is none. Written by the thread that claimed the waiter.
     public var restitution: [[UInt8]] = []
     /// The monotonic time at which its loop has suspended the client.
     public var startMilliseconds: Int64 = 0

@@ -11,7 +11,7 @@ public struct ClusterRecordOutcome: Equatable, Sendable {
 
 /// The times are monotonic, unless their name says Unix.
 public struct BackupReport: Sendable {
-    /// Since when this node has had to send backups; nil if it does not.
+    /// Since when this node has been responsible for sending backups; nil while it is not.
     public var sinceMilliseconds: Int64?
     /// See `BackupState.held`.
     public var isHeld = false
@@ -20,7 +20,7 @@ public struct BackupReport: Sendable {
     /// The removed keyspaces whose folders the backup no longer needs.
     public var shippedKeyspaces: [KeyspaceID] = []
     public var fullMilliseconds: Int64?
-    /// The progress of the full backup that is being sent.
+    /// The bytes sent so far of the full backup that is under way.
     public var sentBytes = 0
     public var failure: String?
     /// The latest period whose log was dropped before it was sent, in Unix milliseconds.
@@ -57,7 +57,8 @@ public final class ClusterRecordRegistry: Sendable {
     /// Returns whether anything has changed.
     public func adopt(_ new: ClusterRecords) -> Bool { records.withLock { exchange(&$0, with: new) != new } }
 
-    /// Returns whether the outcome is new.
+    /// Records that this node has acted on this value of the field; `failure` is nil on success. Returns whether that
+    /// differs from the outcome recorded before.
     @discardableResult
     public func noteOutcome(ofField field: String, value: String?, failure: String?) -> Bool {
         let outcome = ClusterRecordOutcome(digest: ClusterRecords.digest(of: value ?? ""), failure: failure)

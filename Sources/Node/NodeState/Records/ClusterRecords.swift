@@ -19,7 +19,7 @@ public struct ClusterRecords: Equatable, Sendable {
     public static var key: ByteView { ByteView("{a2}cluster") }
     public static let backupRequestField = "backup-request"
     public static let restoreField = "restore"
-    /// The id of the node through which an undo writes, until that undo is complete.
+    /// The field that marks an undo as under way. Its value is the id of the node through which the undo writes.
     public static let undoField = "undo"
     private static let removalPrefix = "removed:"
 
@@ -49,7 +49,8 @@ public struct ClusterRecords: Equatable, Sendable {
         ClusterRecords(fields: [Self.removalPrefix + name: secrets.map(mark(of:)).joined(separator: " ")])
     }
 
-    /// The secrets of removed machines that have not been rotated, or are still accepted during the overlap.
+    /// For each removed machine, the secrets that it knows and that are still accepted, because they have not been
+    /// rotated or the overlap has not ended.
     public func exposedSecrets(unixMilliseconds: Int64) -> [(name: String, secrets: [Rotation.Secret])] {
         fields.filter { $0.key.hasPrefix(Self.removalPrefix) }.sorted(by: <).compactMap { field, value in
             let marks = value.split(separator: " ").map(String.init)
@@ -107,7 +108,8 @@ public struct ClusterRecords: Equatable, Sendable {
     }
 }
 
-/// A new secret, encrypted for each member. It is one field, so that all nodes choose the same of two concurrent ones.
+/// A new secret, encrypted for each member. The whole rotation is stored in one field of `ClusterRecords`, so that of
+/// two concurrent rotations all nodes choose the same.
 public struct Rotation: Sendable {
     public enum Secret: String, CaseIterable, Sendable {
         case password, certificates

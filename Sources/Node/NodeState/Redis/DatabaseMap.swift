@@ -2,7 +2,8 @@
 import A2Base
 
 public struct DatabaseMap: Equatable, Sendable {
-    /// By the number at the source. Empty if all databases move, and keep their numbers.
+    /// The number of each database in this cluster, keyed by its number at the source. Empty if all databases move and
+    /// keep their numbers.
     private var targetsBySource: [Int: Int] = [:]
 
     public static let whole = DatabaseMap()

@@ -16,12 +16,12 @@ public struct MigrationCoordinator {
         /// Each of these waits for the votes of all members for the phase.
         case awaitVotes, awaitCopiedKeyspaces, awaitAdoptions, awaitLastWrites
         case checkMembers, connect, openSource
-        /// While the cluster forwards.
+        /// The actions while the cluster forwards its commands to the source.
         case follow, rest, cancel
-        /// The switch.
+        /// The actions of the switch from the source to this cluster.
         case checkFollower, adoptKeyspaces, checkNotifications, catchUp, closeSource
         case awaitActiveReplica, stopFollowing, compareKeys, finishSwitch, abandonSwitch
-        /// The way back.
+        /// The actions of the way back from this cluster to the source.
         case awaitPartitions, copyBack, copyChanges, finishCopy, finishReturn, closeSourceAgain, abandonReturn
     }
 
@@ -62,7 +62,9 @@ public struct MigrationCoordinator {
     /// True while no actions are pending, so that the connections of the earlier actions are no longer needed.
     public var isBetweenPlans: Bool { actions.isEmpty }
 
-    /// `returnPauseMilliseconds` limits the pause of the way back. A request for the switch has its own limit.
+    /// The action to perform now. If none is pending, it plans new ones from the phase and the request.
+    /// `returnPauseMilliseconds` limits how long the way back holds clients; a request for the switch has its own
+    /// limit.
     public mutating func next(
         in state: MigrationState, request: MigrationProgress.Request?, returnPauseMilliseconds: Int64, now: Int64
     ) -> Action {

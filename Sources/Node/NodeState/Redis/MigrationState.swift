@@ -1,4 +1,5 @@
-/// The replicated state of a move from Redis, or back to it. `MigrationDriver` writes it, and each `MigrationMember` votes.
+/// The replicated state of a move from Redis, or back to it. `MigrationDriver` writes it, and each `MigrationMember`
+/// votes when it has done its part of a phase.
 import A2Base
 import A2Consensus
 
@@ -43,7 +44,8 @@ public struct MigrationState: Equatable, Sendable {
     }
 
     public var phase: Phase
-    /// Random, and new in each phase, so that no earlier vote counts.
+    /// Identifies this phase in the members' votes. It is random and new in each phase, so that a vote for an earlier
+    /// phase is not counted.
     public var step: UInt64
     /// For each partition, the writes that a member must have before it votes; or empty.
     public var barrier: [VersionVector] = []
@@ -94,11 +96,11 @@ extension [KeyspaceDefinition] {
 public struct MigrationVote: Equatable, Sendable {
     /// The `MigrationState.step` that the member has completed; 0 for none.
     public var step: UInt64 = 0
-    /// The members that it knows, who have to vote too.
+    /// The node ids of the members that the voting member knows. These have to vote too.
     public var members: [UInt8] = []
-    /// In the phase `drained`, the writes that it has.
+    /// In the phase `drained`, the version vectors of the voting member's partitions.
     public var versions: [VersionVector] = []
-    /// Why it cannot reach the source; otherwise empty.
+    /// Why the voting member cannot reach the source; empty if it can.
     public var linkError = ""
 
     public init() {}
@@ -156,7 +158,7 @@ public struct MigrationProgress: Sendable {
         case cancel
     }
 
-    /// Ascending by slot. Empty until this node has reached the source.
+    /// The source's primaries, ascending by slot. Empty until this node has reached the source.
     public internal(set) var primaries: [SourcePrimary] = []
     /// Why this node cannot reach the source; otherwise empty.
     public var linkError = ""
@@ -168,9 +170,9 @@ public struct MigrationProgress: Sendable {
     public var obstacle = "the move is starting"
 }
 
-/// The end of the coordinator's latest attempt to switch, in either direction.
+/// The result of the coordinator's latest attempt to switch, in either direction.
 public struct MigrationOutcome: Sendable {
-    /// Empty if it has succeeded.
+    /// Why the attempt failed; empty if it succeeded.
     public var failure = ""
     public var pauseMilliseconds: Int64 = 0
     public var warnings: [String] = []
@@ -227,7 +229,7 @@ public struct SourceCursor {
         inner = number & (1 << Self.innerBits - 1)
     }
 
-    /// Nil if a part is too large.
+    /// The cursor that the client gets; nil if `shard` or `inner` does not fit into its bits.
     public var number: UInt64? {
         guard inner >> Self.innerBits == 0, shard >> Self.shardBits == 0 else { return nil }
         return (Self.mark << Self.shardBits | UInt64(shard)) << Self.innerBits | inner

@@ -1,4 +1,5 @@
-/// The Redis replicas that follow this node, and for each the keys that have changed since it was last sent them.
+/// The Redis replicas that follow this node, and for each replica the keys that have changed since they were last sent
+/// to it.
 ///
 /// A change is noted under the lock of its partition, and taken under that lock when the key is read. So a note always
 /// describes the difference between the key and its last reading, whichever node made the write.
@@ -19,14 +20,15 @@ public struct SyncRequest: Sendable {
 }
 
 public struct KeyChange: Sendable {
-    /// Set if only some elements of a collection of this type have changed, and perhaps its deadline.
+    /// The type of the collection if only its `elements`, and perhaps its deadline, have changed. Nil if the whole key
+    /// has to be sent.
     public private(set) var type: ValueType?
     public private(set) var elements: Set<[UInt8]> = []
     fileprivate private(set) var bytes = 0
 
     fileprivate init(_ type: ValueType?) { self.type = type }
 
-    /// Returns the change in `bytes`.
+    /// Adds a changed element. A nil or different type marks the whole key as changed. Returns the change in `bytes`.
     fileprivate mutating func add(_ changed: ValueType?, _ element: [UInt8]?) -> Int {
         let before = bytes
         if changed != type || type == nil {
@@ -92,7 +94,7 @@ public final class ChangeFeed: Sendable {
         }
     }
 
-    /// The key's partition must be locked.
+    /// Removes and returns the pending change of the key; nil if it has none. The key's partition must be locked.
     public func take(_ key: WaitedKey, in partition: Int) -> KeyChange? {
         state.withLock { state in
             guard let change = state.changes[partition].removeValue(forKey: key) else { return nil }
@@ -128,7 +130,8 @@ public final class RedisReplicas: Sendable {
 
     public var reports: [ReplicaReport] { feeds.withLock { $0 }.filter(\.isOfReplica).map(\.feed.report) }
 
-    /// Nil if there are too many.
+    /// Adds the feed of a new Redis replica, which breaks off when its pending changes exceed `bytesMax`. Nil if there
+    /// are already `countMax` replicas.
     public func add(bytesMax: Int = 256 << 20) -> ChangeFeed? {
         feeds.withLock { feeds in
             guard feeds.count(where: \.isOfReplica) < Self.countMax else { return nil }
@@ -139,7 +142,7 @@ public final class RedisReplicas: Sendable {
         }
     }
 
-    /// Adds the feed of a keyspace's conversion.
+    /// Adds a feed that is not a Redis replica's, such as that of a conversion. It does not count towards `countMax`.
     public func add(_ feed: ChangeFeed) {
         feeds.withLock { feeds in
             feeds.append((feed, false))

@@ -1,5 +1,5 @@
-/// The Redis server that a cluster follows, stored as strings in a system database, so that every node knows of it
-/// and the position is logged together with the writes that it counts.
+/// The Redis server that a cluster follows. It is stored as strings in a system database, so that every node knows of
+/// it, and so that the position in its replication stream is logged together with the writes up to there.
 import A2Base
 import A2CIntrinsics
 import A2Keyspace
@@ -46,18 +46,19 @@ public struct SourceOrder: Equatable, Sendable {
         (host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)") + (sentinelName.map { "/" + $0 } ?? "")
     }
 
-    /// Names the data that the order moves.
+    /// Identifies the data that the order moves, by the source's address and the databases.
     public var subject: String { "\(address) \(databases.text)" }
 
-    /// A name or an IP address. This excludes a URI, whose password would be stored and logged.
+    /// Whether the text may be a host name or an IP address. This excludes a URI, whose password would be stored and
+    /// logged.
     public static func isHost(_ text: some Collection<UInt8>) -> Bool {
         1...255 ~= text.count
             && text.allSatisfy { asciiLowercased($0) &- 97 < 26 || $0 &- 48 < 10 || ".-_:%".utf8.contains($0) }
     }
 }
 
-/// Access to the strings. `partition` must be locked. A move's state follows its order after a line break, so that no
-/// node sees one without the other.
+/// Access to the strings in the system database that describe the source. `partition` must be locked. The `SourceOrder`
+/// and the `MigrationState` share one string, separated by a line break, so that no node sees one without the other.
 public struct StoredSource {
     private let partition: UnsafeMutablePointer<Partition>
     private let context: UnsafeMutablePointer<ExecutionContext>
@@ -69,7 +70,8 @@ public struct StoredSource {
 
     public static func hasKey(_ name: ByteView) -> Bool { name.raw.starts(with: orderName.raw) || name == positionName }
 
-    /// False if a node that has written these frames or this state cannot have been following a Redis server.
+    /// Whether the name of the position's key occurs anywhere in these encoded frames or this state. If not, the node
+    /// that wrote them was not following a Redis server. A true result may be a chance match.
     public static func hasPosition(in bytes: ByteView) -> Bool {
         a2_memory_search(bytes.start, bytes.count, positionName.start, positionName.count) != nil
     }
@@ -128,12 +130,14 @@ public struct StoredSource {
 
     public var hasPosition: Bool { positionKey.exists }
 
-    /// Written and read only by the follower.
+    /// The position reached in the source's replication stream; nil if none is stored. Only the node that follows the
+    /// source writes and reads it.
     public var position: String? { value(of: positionKey)?.string }
 
     public func store(position: String) { position.withBytes { positionKey.set(.bytes($0)) } }
 
-    /// The position survives a change of address, because a promoted replica continues its primary's stream.
+    /// Stores the order, or deletes it if `new` is nil. The position is kept when one order replaces another, because a
+    /// promoted replica continues its primary's stream.
     public func store(_ new: SourceOrder?, migration: MigrationState? = nil) {
         if new == nil || order == nil { positionKey.delete() }
         guard let new else {
@@ -178,7 +182,7 @@ public struct SourceReport: Sendable {
     /// The state of the migration; nil under a plain REPLICAOF.
     public fileprivate(set) var migration: MigrationState?
     public var progress = MigrationProgress()
-    /// Empty except on the node that follows.
+    /// The progress with each shard of the source. Empty except on the node that follows the source.
     public var shards: [ShardProgress] = []
     /// Why the follower has stopped for good; empty if it has not.
     public var failure = ""
@@ -196,7 +200,8 @@ public final class SourceStatus: Sendable {
     /// The traffic that this node has forwarded.
     public let workload = Guarded(WorkloadSummary())
     public let forwardingClients = Atomic<Int>(0)
-    /// The outcome outlives the order, which a switch removes.
+    /// The result of the latest switch. It is not part of `SourceReport`, because a switch removes the order, which
+    /// resets the report.
     public let outcome = Guarded(MigrationOutcome())
     /// Whether the latest A2.MIGRATION BACK on this node allows the loss of features that Redis lacks. It is not
     /// stored, because a restart ends that attempt.
@@ -231,7 +236,7 @@ public final class SourceStatus: Sendable {
 
     public func isCurrent(_ order: SourceOrder) -> Bool { orderID.load(ordering: .acquiring) == order.id }
 
-    /// Does nothing if the order has been replaced.
+    /// Applies `change` to the report, unless `order` is no longer the current order.
     public func update(_ order: SourceOrder, _ change: (inout SourceReport) -> Void) {
         current.withLock { if $0.order == order { change(&$0) } }
     }
@@ -268,7 +273,8 @@ extension Node {
 }
 
 extension Node {
-    /// Whether this node decides a switch from Redis, or back. The members hold their clients until it has.
+    /// Whether this node coordinates a switch from Redis, or back, that is requested or under way. The members hold
+    /// their clients until this node has decided it.
     public var runsSwitch: Bool {
         let report = cluster.source.report
         guard report.order?.node == id, let migration = report.migration else { return false }

@@ -26,7 +26,8 @@ public struct WorkloadSummary: Sendable {
             }
         }
 
-        /// Whether a strong keyspace can help. It cannot with the two other kinds, whose commands cannot be forwarded.
+        /// Whether a strong keyspace can make this use safe. It cannot for `acrossDatabases` and `mixedTransaction`,
+        /// whose commands cannot be forwarded.
         public var isAboutKeys: Bool { self != .acrossDatabases && self != .mixedTransaction }
     }
 
@@ -61,7 +62,8 @@ public struct WorkloadSummary: Sendable {
 
     public init() {}
 
-    /// The key up to the first colon after a letter. Without one, its `stem`.
+    /// The prefix by which keys are grouped: the key up to the first colon after a letter, or its `stem` if there is no
+    /// such colon.
     public static func family(of key: [UInt8]) -> [UInt8] {
         let start = key.prefix(prefixBytesMax).drop { $0 < 128 && !(97...122 ~= asciiLowercased($0)) }
         return start.firstIndex(of: UInt8(ascii: ":")).map { Array(key[...$0]) } ?? stem(ofName: key[...])
@@ -86,7 +88,7 @@ public struct WorkloadSummary: Sendable {
         keys.dropFirst().reduce(keys.first ?? []) { common, key in zip(common, key).prefix { $0 == $1 }.map(\.0) }
     }
 
-    /// Beyond its limits, the summary only gets coarser.
+    /// Merges a use into the summary. A summary that has reached its size limits gets coarser instead of growing.
     public mutating func add(_ seen: Use) {
         let groups = Dictionary(grouping: seen.prefixes, by: Self.family).sorted {
             $0.key.lexicographicallyPrecedes($1.key)

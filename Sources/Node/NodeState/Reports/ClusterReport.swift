@@ -15,7 +15,7 @@ public struct ClusterReport: Sendable {
         public var address = ""
         /// The peer's client address; empty if it has announced none.
         public var clientAddress = ""
-        /// Nil while there is no link with it.
+        /// The address that clients are given for the peer; nil while there is no link with the peer.
         public var entrance: Entrance?
         /// "member", "joining", "left" or "expelled".
         public var membership = ""
@@ -30,7 +30,8 @@ public struct ClusterReport: Sendable {
         /// The age of the oldest write of this peer that the node may lack. Nil if that is unknown, or the incoming link
         /// is down.
         public var lagMilliseconds: Int64?
-        /// Gives the peer's lag at any time, also while it has no link.
+        /// The data from which this node's lag behind the peer can be computed for any time, also while there is no
+        /// link.
         public var lag: StreamLag?
         public var fitness: FitnessReport?
         /// The peer is heard again after a silence, and its writes have not had time to arrive.
@@ -40,10 +41,10 @@ public struct ClusterReport: Sendable {
         public var roundTripMilliseconds: Int64?
         /// Time since anything was received from it; nil if nothing ever was.
         public var silentMilliseconds: Int64?
-        /// The part of our backlog that it has not acknowledged.
+        /// The part of this node's backlog that the peer has not acknowledged, in bytes and in frames.
         public var pendingBytes: UInt64 = 0
         public var pendingFrames: UInt64 = 0
-        /// The backlog position at which this run began. Positions do not start at 0.
+        /// The position of this node's backlog at which this node's run began. Positions do not start at 0.
         public var backlogStart: UInt64 = 0
         public var framesSent: UInt64 = 0
         public var framesReceived: UInt64 = 0
@@ -61,7 +62,8 @@ public struct ClusterReport: Sendable {
         /// Neither departed nor superseded: a replica that may still write.
         public var isPresent: Bool { membership == "member" || membership == "joining" }
 
-        /// The backlog bytes after the acknowledged position. If that is 0, all bytes that this run has written.
+        /// The bytes of this node's backlog from `acknowledged` to `end`. If `acknowledged` is 0, they are counted from
+        /// `backlogStart`.
         public func bytes(after acknowledged: UInt64, backlogEnd end: UInt64) -> UInt64 {
             end - min(acknowledged == 0 ? backlogStart : acknowledged, end)
         }
@@ -95,12 +97,14 @@ public struct ClusterReport: Sendable {
 
     /// When the report was made.
     public var monotonicMilliseconds: Int64 = 0
-    /// Set while the node leaves its work to its peers.
+    /// Why this node has declared itself stalled and leaves its work to its peers; nil if it has not.
     public var stall: StallCause?
     public var freshness = Freshness.current
-    /// After a start or a pause, the links may take until this monotonic time to tell how the peers are.
+    /// After a start or a pause, the monotonic time until which the node waits for its links to report the state of the
+    /// peers.
     public var peersExpectedMilliseconds = Int64.min
-    /// Without a newer report by this monotonic time, the process was paused, and peers may have taken its clients.
+    /// If there is no newer report by this monotonic time, the process is assumed to have been paused, and peers may
+    /// have taken its clients.
     public var expiryMilliseconds = Int64.max
     /// The name that peers know the node by.
     public var name = ""
@@ -168,7 +172,7 @@ public struct ClusterReport: Sendable {
     public var bytesResent: UInt64 = 0
     public var throttledMilliseconds: Int64 = 0
     public var spareReplicaCount = 0
-    /// The names that A2.ADMIT accepts.
+    /// The names of retired members. A2.ADMIT accepts only these.
     public var retiredNames: [String] = []
     /// The partitions in which this node is earning its vote, or releasing the claim of a lost copy.
     public var claimsPending = 0

@@ -24,7 +24,8 @@ public struct ClusterStatus: ~Copyable, Sendable {
         report.withLock { body(&$0) }
     }
 
-    /// The report with the lags of this monotonic time. The peer thread may not have run for a while.
+    /// The report, with the peers' lags recomputed for the monotonic time `now`, because the peer thread may not have
+    /// run for a while.
     public func report(atMilliseconds now: Int64) -> ClusterReport {
         var report = report.withLock { $0 }
         for (index, peer) in report.peers.enumerated() where peer.lagMilliseconds != nil {
@@ -39,7 +40,8 @@ public struct ClusterStatus: ~Copyable, Sendable {
         return peer.bytes(after: acknowledgements.position(.applied, node: peer.node) ?? 0, backlogEnd: end)
     }
 
-    /// False once the replica has departed. An unknown one may be newer than the report.
+    /// False once the replica has departed. True for a replica that the report does not list, which may have joined
+    /// since.
     func mayStillWrite(_ replica: Replica) -> Bool {
         report.withLock { $0.peers.first { $0.replica == replica }?.isPresent ?? true }
     }

@@ -24,7 +24,7 @@ public struct MoveWait: Equatable, Sendable {
 
     public var partition: Int
     public var reason: Reason
-    /// The nodes that it waits for, if they are known.
+    /// The nodes that the move waits for; empty if they are not known.
     public var nodes: [UInt8]
 
     public init(partition: Int, reason: Reason, nodes: [UInt8] = []) {
@@ -36,7 +36,8 @@ public struct MoveWait: Equatable, Sendable {
 
 public struct HoldingView: Equatable, Sendable {
     public var own = Holding.everything
-    /// By node id, the last holding of each member that has announced one. It outlasts the link.
+    /// By node id, the last holding of each member that has announced one. An entry is kept when the link to that
+    /// member closes.
     public var peers: [UInt8: Holding] = [:]
     public var waits: [MoveWait] = []
 
@@ -59,8 +60,8 @@ public final class HoldingRegistry: Sendable {
     private let changes = Atomic<UInt64>(0)
     private let published = Guarded(HoldingView())
     private let disk = Guarded(OnDisk())
-    /// The lowest `version` by which any event loop still routes commands. Until it has passed the version that announced
-    /// a partition as leaving, commands may still run there, and it is not dropped.
+    /// The lowest `version` by which any event loop still routes commands. A leaving partition is not dropped until
+    /// this has passed the version that announced it as leaving, because commands may still run in the partition.
     public let adoptedVersion = Atomic<UInt64>(.max)
 
     public init() {}
@@ -78,7 +79,8 @@ public final class HoldingRegistry: Sendable {
         changes.add(1, ordering: .releasing)
     }
 
-    /// Call with the loaded holding, before clients are served or a snapshot begins.
+    /// Publishes the holding that was loaded from the disk, and records it as logged. Call before clients are served or
+    /// a snapshot begins.
     public func resume(_ holding: Holding) {
         disk.withLock { $0.logged = holding }
         var view = HoldingView()

@@ -30,7 +30,7 @@ public final class PeerAcknowledgements: Sendable {
     /// The highest position that a client has asked about. When it rises, the peers are asked to acknowledge at once.
     public var awaitedPosition: UInt64 { awaited.load(ordering: .relaxed) }
 
-    /// The node's next positions count only for these partitions.
+    /// Makes the positions that this peer acknowledges valid only for these partitions.
     public func restrict(node: UInt8, to partitions: PartitionSet) {
         marks[Int(node)].partitions.withLock { $0 = partitions }
     }
@@ -53,7 +53,8 @@ public final class PeerAcknowledgements: Sendable {
         case .applied: mark.applied.store(value, ordering: .releasing)
         case .durable: mark.durable.store(value, ordering: .releasing)
         }
-        // Sequentially consistent, like the count of waiting clients, so at least one side sees the other's update.
+        // Sequentially consistent, like the count of waiting clients. So either the peer thread sees a new waiter, or
+        // the waiter sees this acknowledgement.
         notes.add(1, ordering: .sequentiallyConsistent)
     }
 
@@ -66,7 +67,8 @@ public final class PeerAcknowledgements: Sendable {
 
     public var noteCount: UInt64 { notes.load(ordering: .sequentiallyConsistent) }
 
-    /// How many peers have everything before `position`.
+    /// How many peers have everything before `position`. It also raises `awaitedPosition`, so that the peers are asked
+    /// to acknowledge.
     public func count(_ kind: Kind, upTo position: UInt64) -> Int {
         prepareReading(upTo: position)
         var count = 0

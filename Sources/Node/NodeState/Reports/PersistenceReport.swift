@@ -22,7 +22,8 @@ public struct PersistenceReport: Sendable {
     /// The resource that the log lacks for its next segment.
     public var shortage: Shortage?
     public var diskIsFull: Bool { shortage == .space }
-    /// The free space with which the log continues: its next segment, and a batch that waits.
+    /// The free disk space that the log needs in order to continue: its next segment, and the batch that waits to be
+    /// written.
     public var neededDiskBytes = 0
     /// See `SnapshotSchedule.Decision.isDiskPressed`.
     public var diskIsPressed = false
@@ -30,7 +31,7 @@ public struct PersistenceReport: Sendable {
     public var diskIsSlow = false
     /// The damage that the scrubber has found, until a new snapshot has replaced it.
     public var damage: String?
-    /// The data directory "is gone" or "is not writable".
+    /// The text "is gone" or "is not writable", said of the data directory; nil if the directory is usable.
     public var directoryFault: String?
     /// The space of the file system that holds the log; nil until it was measured.
     public var diskSpace: DiskSpace?
@@ -83,7 +84,7 @@ public struct DiskSpace: Sendable, Equatable {
 
 public struct DurationHistogram: Sendable {
     public static let boundsMicroseconds: [Int64] = [250, 1000, 4000, 16_000, 64_000, 256_000, 1_024_000, .max]
-    /// Cumulative counts.
+    /// For each of `boundsMicroseconds`, the number of durations at or below that bound.
     public private(set) var counts = boundsMicroseconds.map { _ in 0 }
     public private(set) var sumMicroseconds: Int64 = 0
 

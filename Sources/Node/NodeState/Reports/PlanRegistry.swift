@@ -10,7 +10,8 @@ public final class PlanRegistry: Sendable {
     /// The plan of this node's region. Nil in a cluster that has never been spread, and before the node has joined.
     public var current: Placement? { plan.withLock { $0 } }
 
-    /// Rises with every change. Read it before `current` to cache what follows from the plan.
+    /// Rises with every change of the plan. A caller that caches something derived from the plan must read this before
+    /// `current`.
     public var version: UInt64 { changes.load(ordering: .acquiring) }
 
     public func publish(_ followed: Placement?) {

@@ -38,7 +38,8 @@ public struct SentinelView {
             }
     }
 
-    /// The node that has been ready longest, from another region only if this one has none.
+    /// The node that Sentinel clients should use: the one that has been ready longest, from another region only if this
+    /// region has no ready node. Nil if no node is ready.
     public var named: Member? {
         func rank(_ member: Member) -> (Int, UInt64, UInt8) {
             (member.isInRegion ? 0 : 1, member.entrance.readyUnixMilliseconds, member.number)
@@ -49,7 +50,8 @@ public struct SentinelView {
 }
 
 extension Node {
-    /// This node's address for a client: the one that its peers give out, or without peers the one that was dialled.
+    /// This node's address for a client: the one that its peers give out or, if it has no peers, the one that the
+    /// client has dialled.
     public func entrance(for localAddress: String, _ report: ClusterReport, hasPeers: Bool) -> Entrance {
         (hasPeers ? report.entrance : nil) ?? entrance(at: (try? PeerAddress(localAddress))?.host ?? "127.0.0.1")
     }

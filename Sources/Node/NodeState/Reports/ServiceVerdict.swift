@@ -40,7 +40,8 @@ public struct ServiceVerdict: Sendable {
     /// The peers learn of a lag only when it has changed by this much.
     private static let lagStepMilliseconds: Int64 = 100
 
-    /// All nodes reject writes while the cluster follows a Redis, and their clients still read.
+    /// Whether Sentinel clients may be sent to this node. Following a Redis is no obstacle, because then all nodes
+    /// reject writes, and their clients can still read.
     public var takesSentinelClients: Bool { obstacle == nil || obstacle?.cause == .following }
 
     /// `lagMillisecondsMax` is a further limit of the node's lag, which applies in addition to ready-lag-seconds.
@@ -63,14 +64,15 @@ public struct ServiceVerdict: Sendable {
         obstacle = obstacle ?? node[gate: .following].map { Obstacle(.following, $0.text) }
     }
 
-    /// The causes that hold whatever the state of the peers.
+    /// The obstacle that takes the node out of service whatever the state of its peers; nil if there is none.
     private static func ownObstacle(_ node: Node, _ report: ClusterReport, _ now: Int64) -> Obstacle? {
         if !node.isLoading, let gate = node.ownGate, gate != .recovering { return Obstacle(.rejectsWrites, gate.text) }
         if let text = node.loadingObstacle(report) { return Obstacle(.starting, text) }
-        // After a pause, a loop may run before the peer thread has noticed it.
+        // An expired report shows that the process was paused: a loop may run before the peer thread has noticed the
+        // pause.
         let hasPaused =
             now >= report.expiryMilliseconds && report.peers.contains { $0.isLinked && $0.health == "alive" }
-        // The thread whose report has expired may also be waiting for the disk.
+        // The report also expires if the peer thread is waiting for the disk.
         if report.stall == .stuckDisk || hasPaused && node.persistence.withLock({ $0.diskIsSlow }) {
             return Obstacle(.other, "ERR The disk of this node is stuck")
         }

@@ -35,7 +35,8 @@ public struct Arguments {
         return blocks[Int(range.block)].view
     }
 
-    /// The argument as a value to store. A large argument already has its own block, which is shared.
+    /// The argument as a value to store. A large argument already has its own block, which is retained for the value
+    /// instead of being copied.
     @inlinable @inline(__always)
     public func value(_ index: Int) -> NewValue {
         let range = ranges[index]
@@ -58,7 +59,8 @@ public struct Arguments {
     /// A copy that outlives the call.
     public var words: [[UInt8]] { (0..<count).map { self[$0].array } }
 
-    /// The keys, which are the first half of the arguments after STREAMS. Used for both locking and reading.
+    /// The positions of the keys of XREAD and XREADGROUP: the first half of the arguments after STREAMS. Both the
+    /// locking and the handler use this range.
     public var streamKeys: Range<Int> {
         var index = 1
         while index < count, !isWord(index, "streams") {
@@ -67,7 +69,7 @@ public struct Arguments {
         return index >= count ? 0..<0 : index + 1..<index + 1 + (count - index - 1) / 2
     }
 
-    /// The keys of MIGRATE. Used for both locking and reading.
+    /// The positions of the keys of MIGRATE. Both the locking and the handler use this range.
     public var migratedKeys: Range<Int> {
         var index = 6
         while index < count, !isWord(index, "keys") {
@@ -90,7 +92,8 @@ public struct Arguments {
         self[index].equalsIgnoringCase(word)
     }
 
-    /// Parses a partition or bucket number below `bound`; nil if the argument is not a number.
+    /// Parses a partition or bucket number. Returns nil if the argument is missing or not an integer, and throws
+    /// `error` if it is outside `0..<bound`.
     public func number(_ index: Int, below bound: Int, _ error: StaticString) throws(CommandError) -> Int? {
         guard index < count, let number = self[index].canonicalInteger else { return nil }
         guard 0..<Int64(bound) ~= number else { throw .fixed(error) }

@@ -34,7 +34,7 @@ public enum ClaimRule: Equatable, Sendable {
     case createsKey
     /// Returns or compares the value that it replaces.
     case replaces
-    /// The options follow the last key and this number of further arguments.
+    /// The rule depends on the call's options, which begin after the last key and this number of further arguments.
     case byOption(after: Int)
 
     public var reads: Bool { readsValue || self == .readsSize || self == .readsProperty }
@@ -53,7 +53,8 @@ public enum ClaimRule: Equatable, Sendable {
         }
     }
 
-    /// A call with fewer arguments claims nothing outside a script or transaction.
+    /// The fewest arguments with which a call can claim a cell outside a script or transaction; the largest integer if
+    /// it never does.
     func argumentCountMin(firstKey: Int) -> Int {
         switch self {
         case .none, .readsKey, .readsSize, .readsElements, .readsPresence, .readsProperty, .writes, .removesElements:
@@ -67,7 +68,8 @@ public enum ClaimRule: Equatable, Sendable {
 /// The reads of a running script. Its later writes, to any key, are taken to depend on them.
 public enum ScriptReads: Equatable, Sendable {
     case nothing
-    /// Only whether one key exists. An increment of that key does not depend on the increments of others.
+    /// The script has only read whether one key exists. An increment of that key is then not taken to depend on the
+    /// increments of other clients.
     case presence(keyHash: UInt64)
     case values
 

@@ -15,8 +15,8 @@ public enum CommandImpact: Sendable {
     case writes
     /// Changes the server or the cluster.
     case administers
-    /// Administers, and is hard to undo unless the call has one of these words. The text follows the command's name in a
-    /// sentence.
+    /// Like `administers`, but hard to undo, unless the call has one of the words in `unless`. The text describes the
+    /// danger, and is worded to follow the command's name in a sentence.
     case endangers(StaticString, unless: [StaticString] = [])
 
     init?(implying flags: CommandFlags, hasKeys: Bool) {

@@ -18,7 +18,7 @@ public enum CommandReach: Sendable {
     case flushDatabase, flushAll, digest, export, drop
     /// The command reads or deletes the documents of the search index that its first argument names.
     case index
-    /// The command stops a script here, or else at the owner of any keyspace.
+    /// SCRIPT KILL and FUNCTION KILL: the command stops a script on this node, or else at the owner of any keyspace.
     case kill
 }
 
@@ -98,13 +98,14 @@ public enum SourceRule {
 extension CommandSpec.Reference {
     public var sourceRule: SourceRule {
         let flags = pointee.flags
-        // Redis lacks a2's own commands.
+        // Redis lacks a2's own commands, so they cannot be forwarded.
         if ByteView(pointee.name).raw.starts(with: "A2.".utf8) || pointee.reach == .crdtKeys {
             return flags.contains(.write) ? .refused : pointee.hasKeys ? .copy : .unaffected
         }
         // A cursor exists only at the source, because the source has run its aggregation.
         if pointee.spread.waitsForPeers || flags.contains(.usesCursor) { return .source }
-        // No pattern matches shard channels, so `MigrationMember` could not bring their messages.
+        // `MigrationMember` gets the source's messages by a pattern subscription, which matches no shard channel. So
+        // sharded pub/sub is refused.
         if ByteView(pointee.name) == ByteView("SPUBLISH") || ByteView(pointee.name) == ByteView("SSUBSCRIBE") {
             return .refused
         }
@@ -124,7 +125,8 @@ extension CommandSpec.Reference {
         [.script, .sort, .index].contains(pointee.reach) || pointee.flags.contains(.usesCursor)
     }
 
-    /// Such a command must not run at the source with the node's login, so no forwarded transaction may contain it.
+    /// Whether the command administers a server. It must not run at the source with this node's login, so no forwarded
+    /// transaction may contain it.
     public var managesServer: Bool {
         if pointee.spread.waitsForPeers { return false }
         return pointee.flags.contains(.admin)

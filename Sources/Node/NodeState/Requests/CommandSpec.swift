@@ -68,7 +68,7 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let checksHealth = CommandFlags(rawValue: 1 << 45)
     /// Changes or depends on the state of its connection. Not available over HTTP, where users share connections.
     public static let stateful = CommandFlags(rawValue: 1 << 46)
-    /// Changes nothing, but has no `readOnly` because it reads no keys.
+    /// The command changes nothing, but lacks the flag `readOnly` because it reads no keys.
     public static let informative = CommandFlags(rawValue: 1 << 47)
     /// Has `blocking`, but blocks only with the option BLOCK.
     public static let blocksByOption = CommandFlags(rawValue: 1 << 48)
@@ -76,18 +76,20 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let relayable = CommandFlags(rawValue: 1 << 49)
     /// Removes whole keys and does nothing else, so it may use the last segment of the log on a full disk.
     public static let freesDisk = CommandFlags(rawValue: 1 << 50)
-    /// Reads or frees the rows that an aggregation has left.
+    /// Reads or frees a cursor, which holds the unread rows of an FT.AGGREGATE.
     public static let usesCursor = CommandFlags(rawValue: 1 << 53)
     /// Fails if its first argument names an index that exists.
     public static let createsIndex = CommandFlags(rawValue: 1 << 54)
     /// Only looks at its keys, or replaces them whole, so the values of cold keys may stay on disk.
     public static let ignoresValues = CommandFlags(rawValue: 1 << 55)
-    /// A provisional user may run it: it changes nothing that outlasts a join, and shows no value and no secret. Only an
-    /// administrative command states this flag. For the others it follows from the row.
+    /// A provisional user (see `User.isProvisional`) may run the command: it changes nothing that outlasts the node's
+    /// joining of a cluster, and shows no value and no secret. Only administrative rows state this flag; for the others
+    /// `CommandSpec.init` derives it.
     public static let servesJoin = CommandFlags(rawValue: 1 << 56)
     /// A call may be recorded in the `AuditLog`. This flag follows from the row's `CommandImpact`.
     public static let audited = CommandFlags(rawValue: 1 << 58)
-    /// Applications send it, as opposed to consoles and exporters. It follows from the row, and is never stated.
+    /// Applications send the command, as opposed to consoles and exporters. `CommandSpec.init` derives this flag, so no
+    /// row states it.
     public static let ofApplications = CommandFlags(rawValue: 1 << 59)
     /// Load balancers and exporters send it, although it is in no administrative group.
     public static let monitors = CommandFlags(rawValue: 1 << 60)
@@ -127,7 +129,7 @@ public struct KeySpec: Sendable {
     public let step: Int
     /// Redis' flags, such as "RW ACCESS UPDATE".
     public let flags: StaticString
-    /// Nil if it depends on the arguments.
+    /// How the command uses these keys; nil if that depends on the arguments.
     public let use: KeyUse?
 
     private init(by search: Search, _ first: Int, _ last: Int, step: Int = 1, _ flags: StaticString) {
@@ -185,7 +187,7 @@ public struct KeySpec: Sendable {
             var index = first
             while index < arguments.count - 1 {
                 if arguments[index].equalsIgnoringCase(word) { found = index + 1 }
-                // A key or a pattern may be called "store".
+                // Skip the name after STORE, BY and the like, because a key or a pattern may itself be called "store".
                 index += Self.wordsBeforeNames.contains { arguments.isWord(index, $0) } ? 2 : 1
             }
             return found..<(found > first ? found + 1 : found)
@@ -232,7 +234,8 @@ public struct CommandSpec: Sendable {
     public let claims: ClaimRule
     /// Stored, like `hasSingleKey`, because a getter would copy the whole row; see `ClaimRule.argumentCountMin`.
     public let claimingArgumentCountMin: Int
-    /// The key range over all specs; 0 if it depends on the arguments.
+    /// The positions of the first and the last key, and the step between keys, over the specs with a fixed range. All
+    /// three are 0 if there is no such spec.
     public let firstKey: Int
     public let lastKey: Int
     public let keyStep: Int
@@ -277,7 +280,8 @@ public struct CommandSpec: Sendable {
     ) {
         self.name = name
         self.arity = arity
-        // A container runs nothing, but a newer server may know further subcommands.
+        // A command that only groups subcommands runs nothing itself. It counts as a write, because a newer server may
+        // know further subcommands.
         let isPureContainer = !subcommands.isEmpty && arity == -2
         guard
             let impact = impact ?? (isPureContainer ? .writes : CommandImpact(implying: flags, hasKeys: !keys.isEmpty))
@@ -314,7 +318,8 @@ public struct CommandSpec: Sendable {
         self.subcommands = subcommands
     }
 
-    /// Called once, when the table is made; the rows live as long as the process.
+    /// Copies the subcommands to stable addresses. Called once, when the table is made; the copies live as long as the
+    /// process.
     mutating func settleSubcommands() {
         let rows = UnsafeMutableBufferPointer<CommandSpec>.allocate(capacity: subcommands.count)
         _ = rows.initialize(from: subcommands)
@@ -335,7 +340,7 @@ public struct CommandSpec: Sendable {
         arity >= 0 ? argumentCount == arity : argumentCount >= -arity
     }
 
-    /// In lower case, as error texts and statistics spell it.
+    /// The name in lower case, with that of the parent as in "client|list". Error texts and statistics spell it so.
     public var fullName: String {
         let own = name.description.lowercased()
         guard let parent else { return own }

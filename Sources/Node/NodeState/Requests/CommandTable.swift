@@ -79,14 +79,14 @@ public struct CommandTable: Equatable, @unchecked Sendable {
         }
     }
 
-    /// Nil for an unknown command or subcommand.
+    /// The row of the call's subcommand, or of its command if it has none. Nil for an unknown command or subcommand.
     @inline(__always)
     public func row(of arguments: Arguments) -> CommandSpec.Reference? {
         guard let found = find(arguments[0]) else { return nil }
         return found.pointee.isContainer && arguments.count > 1 ? found.pointee.subcommand(named: arguments[1]) : found
     }
 
-    /// In the order of `CommandSpec.index`.
+    /// All rows, including subcommands, in the order of `CommandSpec.index`.
     public var allRows: [CommandSpec.Reference] {
         commands.flatMap { row in
             [find(ByteView(row.name))] + row.subcommands.map { row.subcommand(named: ByteView($0.name)) }

@@ -11,7 +11,7 @@ public struct KeyMigrationRequest: Sendable {
         public let name: [UInt8]
         /// A hash of the value and the deadline that were sent; nil for a key that has been deleted.
         public let version: UInt128?
-        /// RESTORE, or DEL.
+        /// The words of the RESTORE or DEL that is sent to the target for this key.
         public var command: [[UInt8]]
 
         public init(name: [UInt8], version: UInt128?, command: [[UInt8]]) {
@@ -29,7 +29,7 @@ public struct KeyMigrationRequest: Sendable {
     public var selection: [String] = []
     public var timeoutMilliseconds = 1000
     public var keys: [Key] = []
-    /// A key that changes while it is sent is sent again in the next round.
+    /// The number of this round, from 1. A key that changes while it is sent is sent again in the next round.
     public var round = 1
     /// The first error of an earlier round.
     public var failure: String?
@@ -83,7 +83,7 @@ extension KeyMigrationOutcome {
 }
 
 extension KeyMigrationRequest {
-    /// The part that the owner of a strong keyspace contributes.
+    /// The round's number, failure and keys, encoded as the owner of a strong keyspace sends them to the client's node.
     public var encodedRound: [UInt8] {
         var whole = KeyMigrationOutcome(of: self)
         whole.keys = keys

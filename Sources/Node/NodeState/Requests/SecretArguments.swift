@@ -13,7 +13,7 @@ public enum SecretArguments: Sendable {
     /// In pairs of a field and a value, the values of the secret fields of `ClusterRecords`.
     case records
 
-    /// `word` returns the argument at an index below `index`.
+    /// Whether the argument at `index` is a secret. `word` supplies the call's earlier arguments by their index.
     public func include(_ index: Int, word: (Int) -> String) -> Bool {
         switch self {
         case .all(let first): return index >= first

@@ -27,8 +27,8 @@ public struct Session: ~Copyable {
     public private(set) var access: Access?
     /// A copy of the user's `isProvisional`.
     public private(set) var isOnProbation = false
-    /// The client's login, which is checked again when a provisional user is replaced. A password is kept only for such
-    /// a user.
+    /// The client's login, which is checked again when a provisional user is replaced. It holds a password only if the
+    /// user is provisional.
     public var credential = Credential.none
     public var name: [UInt8] = []
     public var libraryName: [UInt8] = []
@@ -37,7 +37,8 @@ public struct Session: ~Copyable {
     public var transaction: Transaction?
     /// The previous transaction object, kept for reuse.
     private var formerTransaction: Transaction?
-    /// The commands that are being collected for other nodes. Later commands join them, or wait for their replies.
+    /// The destination of the batch of commands that is being collected for other nodes; nil if none is open. Later
+    /// commands join that batch, or wait for its replies.
     public var openBatch: BatchPlace?
     public var watch: WatchPlace?
     /// The partitions of this node that have registered a watched key of this client.
@@ -64,7 +65,8 @@ public struct Session: ~Copyable {
     public var scriptReads: ScriptReads?
     /// Set by REPLCONF, for the SYNC or PSYNC that follows.
     public var syncRequest = SyncRequest()
-    /// CLIENT CAPA REDIRECT. It only shows in CLIENT LIST: the option `redirect` decides.
+    /// Set by CLIENT CAPA REDIRECT. It only shows in CLIENT LIST, since the option `redirect` decides whether clients
+    /// are redirected.
     public var acceptsRedirects = false
     /// Set between the two runs of a MIGRATE.
     public var keyMigration: KeyMigrationOutcome?
@@ -91,7 +93,8 @@ public struct Session: ~Copyable {
         isUnusual = !isAuthenticated
     }
 
-    /// For a new connection, and after RESET.
+    /// Logs the session in as the default user, and clears its tokens and credentials. Called for a new connection, and
+    /// after RESET.
     public mutating func begin(on node: Node) {
         tokens = TokenSession()
         sourcePassword = []
@@ -112,7 +115,7 @@ public struct Session: ~Copyable {
     /// The address without its port.
     public var host: ArraySlice<UInt8> { address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? 0)] }
 
-    /// Must be called after any change to the fields it reads.
+    /// Recomputes `isUnusual` and `needsSlowPath`. Must be called after any change to the fields that it reads.
     public mutating func refreshNeedsSlowPath() {
         defer { needsSlowPath = isUnusual || transaction != nil }
         isUnusual =

@@ -6,12 +6,12 @@ import A2Consensus
 import A2Keyspace
 
 public struct SessionToken: Sendable {
-    /// By partition.
+    /// For each partition, the stamps of the writes that the client has to see.
     private var writes: [Int: VersionVector] = [:]
     /// The writes that did not fit into `writes`. Each stamp stands for all earlier writes of its replica, in any
     /// partition. Only a heartbeat can confirm that a node has them, so waiting for them takes longer.
     private var folded = VersionVector()
-    /// The entries that a read of each strong keyspace has to see.
+    /// For each strong keyspace, the index in its log that a read has to have reached.
     public private(set) var indexes: [KeyspaceID: Int] = [:]
 
     private static let writesMax = 16
@@ -51,7 +51,8 @@ public struct SessionToken: Sendable {
         }
     }
 
-    /// The partition must be locked.
+    /// Whether this node's copy of the partition has all writes that the token demands of it. The partition must be
+    /// locked.
     public func isCovered(by partition: UnsafeMutablePointer<Partition>) -> Bool {
         folded.stamps.allSatisfy { partition.pointee.causal.isBehindFence($0) }
             && writes[partition.pointee.index]?.stamps.allSatisfy { partition.pointee.causal.hasPassed($0) } != false
@@ -83,7 +84,8 @@ public struct SessionToken: Sendable {
         let padded =
             Self.replacing("-_", by: "+/", in: text.array).text + String(repeating: "=", count: -text.count & 3)
         guard let origin = Base64.decoded(padded)?.withView({ read($0) }) else { throw malformed }
-        // A node has no cluster id until its first peer joins, which then loads all earlier writes.
+        // An origin of 0 is accepted, because a node has no cluster id until its first peer joins. That peer then loads
+        // all earlier writes.
         guard origin == cluster || origin == 0 else { throw .fixed("ERR the token is from another cluster") }
     }
 

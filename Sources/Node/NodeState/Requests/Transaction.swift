@@ -19,8 +19,8 @@ public final class Transaction {
     public private(set) var partitions = PartitionSet()
     /// Each queued command has exactly one key.
     public private(set) var hasOnlySingleKeys = true
-    /// The `KeyspaceRegistry.generation` under which every queued command was found to concern no strong keyspace.
-    /// Otherwise 0, as in a transaction that another node has queued.
+    /// The `KeyspaceRegistry.generation` under which every queued command was found to concern no strong keyspace. It
+    /// is 0 if that is not known, as in a transaction that another node has queued.
     public var plainGeneration: UInt64 = 0
     private var ranges: [ArgumentRange] = []
     private var bytes = ByteBuffer(capacity: 256)
@@ -62,7 +62,8 @@ public final class Transaction {
         releaseBlocks()
     }
 
-    /// `partition` is that of the command's only key, if the caller knows it.
+    /// Queues a copy of the command, unless the transaction is broken. `partition` is that of the command's only key,
+    /// if the caller knows it.
     public func append(_ command: CommandSpec.Reference, _ arguments: Arguments, partition: Int? = nil) {
         if isBroken { return }
         flags.formUnion(command.pointee.flags)
@@ -93,7 +94,8 @@ public final class Transaction {
         partitions = PartitionSet()
     }
 
-    /// Only small buffers are retained, since the client may never send another MULTI.
+    /// Whether the session should keep this object for its next MULTI. Only small buffers are kept, since the client
+    /// may never send another.
     var isWorthKeeping: Bool { bytes.capacity <= 1024 && queue.capacity <= 32 && blocks.isEmpty }
 
     @inline(__always)

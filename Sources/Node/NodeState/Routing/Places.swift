@@ -13,7 +13,8 @@ public enum BatchPlace: Equatable, Sendable {
 /// WATCH: after a conversion the keys may have changed sides.
 public enum WatchPlace: Equatable, Sendable {
     case thisNode(epoch: Int)
-    /// Shared keys are watched on this node, through the loopback.
+    /// A hash slot of spread data, watched at its home. With `isShared` the keys are in the partition that every node
+    /// holds, and are watched on this node, through the loopback.
     case slot(Int, isShared: Bool, epoch: Int)
     case keyspace(KeyspaceID)
     case source
@@ -30,12 +31,14 @@ public enum WatchPlace: Equatable, Sendable {
 }
 
 extension Session {
-    /// Call for each WATCH.
+    /// Records where a WATCH has run. If an earlier WATCH of the session ran at a place that does not match, the watch
+    /// becomes `lost`.
     public mutating func noteWatch(at place: WatchPlace) {
         watch = watch?.holds(at: place) == false ? .lost : place
         refreshNeedsSlowPath()
     }
 
-    /// Whether commands may have to go to the source although no migration is under way any more.
+    /// Whether the session has an open batch or a WATCH at the source of a migration. Its commands may then have to go
+    /// there although the migration has ended.
     public var usesSource: Bool { openBatch == .source || watch == .source }
 }

@@ -8,7 +8,7 @@ public final class RoutingStatus: Sendable {
         var homes: [UInt8] = []
         /// The other nodes of this region, with the partitions that they hold.
         var neighbours: [UInt8: PartitionSet] = [:]
-        /// By loop.
+        /// For each loop, the `HoldingRegistry.version` by which it routes commands.
         var adoptedVersions: [Int: UInt64] = [:]
     }
 
@@ -30,14 +30,16 @@ public final class RoutingStatus: Sendable {
 
     public init() {}
 
-    /// The node of each partition, or 0 if no holder is in reach. Empty unless the data is spread.
+    /// The node id of each partition's home, or 0 if no holder is reachable. Empty unless the data is spread.
     public var homes: [UInt8] { state.withLock { $0.homes } }
     public var hasBeenSpread: Bool { wasSpread.load(ordering: .relaxed) }
     public var redirects: Bool { redirectsClients.load(ordering: .relaxed) }
-    /// Cluster clients add up the answers of all nodes to SCAN, KEYS and DBSIZE.
+    /// Whether SCAN, KEYS and DBSIZE cover only this node's own slots, because cluster clients add up the answers of
+    /// all nodes.
     public var listsOwnSlots: Bool { redirects || isClusterEnabled.load(ordering: .relaxed) }
 
-    /// Passes the lowest version of all loops to `store`, under the lock, so that a higher one is never overwritten.
+    /// Records the loop's version, and passes the lowest version of all loops to `store`. That call runs under the
+    /// lock, so that an older minimum cannot overwrite a newer one.
     fileprivate func noteAdopted(_ version: UInt64, byLoop loop: Int, store: (UInt64) -> Void) {
         state.withLock { state in
             state.adoptedVersions[loop] = version
@@ -55,8 +57,9 @@ public final class RoutingStatus: Sendable {
         }
     }
 
-    /// The nodes to which `own` has to send a partition's keyspace notifications. That is the task of the region's
-    /// home, so that each arrives once. With `holdersNotify`, holders derive their own from the frames.
+    /// The nodes to which this node, `own`, has to send a partition's keyspace notifications. Empty unless it is the
+    /// partition's home in this region, so that each notification arrives once. With `holdersNotify` the other holders
+    /// are left out, because they derive the notifications from the frames.
     public func nodesToNotify(of partition: Int, own: UInt8, holdersNotify: Bool) -> [UInt8] {
         state.withLock { state in
             guard !state.homes.isEmpty, state.homes[partition] == own else { return [] }
@@ -87,7 +90,8 @@ extension CommandError {
     public static let uncertainForward = CommandError.fixed(
         "UNCERTAIN The node that holds this data did not answer. The command may or may not have run")
 
-    /// Cluster clients act on the code of such an error, so EXEC does not wrap it in EXECABORT.
+    /// Whether the error is MOVED, CROSSSLOT or CLUSTERDOWN. Cluster clients act on these codes, so EXEC does not wrap
+    /// them in EXECABORT.
     public var isOfRouting: Bool {
         ["MOVED ", "CROSSSLOT ", "CLUSTERDOWN "].contains { text.starts(with: $0.utf8) }
     }

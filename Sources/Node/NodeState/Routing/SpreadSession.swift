@@ -13,7 +13,7 @@ public struct SpreadSession: Sendable {
     public var readsAtAnyHolder = false
     /// The client is not cluster-aware: it never gets MOVED, and SCAN, KEYS and DBSIZE cover all slots.
     public var seesWholeKeyspace = false
-    /// The partitions that its commands have written without being forwarded, for WAIT.
+    /// The partitions that the client's commands have written on this node, without being forwarded. WAIT uses them.
     public var written = PartitionSet()
     public var confinement = Confinement.anyKey
     /// The session represents a client of another node, which has routed its commands.

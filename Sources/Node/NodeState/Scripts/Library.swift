@@ -7,7 +7,8 @@ import A2RDB
 public struct LibraryText: Sendable {
     public let name: String
     public let text: [UInt8]
-    /// The offset of the first line's end, so that line numbers are preserved.
+    /// The offset at which the Lua code starts: the line break after the `#!lua` line, so that line numbers in errors
+    /// are preserved.
     public let codeStart: Int
 
     /// The opcode before each library in RDB files and FUNCTION DUMP payloads.
@@ -46,7 +47,8 @@ public struct LibraryText: Sendable {
         !name.isEmpty && name.raw.allSatisfy { 97...122 ~= asciiLowercased($0) || 48...57 ~= $0 || $0 == 95 }
     }
 
-    /// Parses a FUNCTION DUMP payload. `admit` may reject the running total of uncompressed lengths.
+    /// Parses a FUNCTION DUMP payload. `admit` is called with the running total of the uncompressed lengths, and may
+    /// throw to end the parsing.
     public static func all(
         inPayload payload: ByteView, admit: (_ expandedBytes: Int) throws(CommandError) -> Void = { _ in }
     ) throws(CommandError) -> [LibraryText] {

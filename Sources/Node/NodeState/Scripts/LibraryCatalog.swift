@@ -19,7 +19,7 @@ public final class LibraryCatalog: Sendable {
 
     public enum Selection: Sendable {
         case all
-        /// By `LibraryText.field`.
+        /// Only these libraries, named by their `LibraryText.field`.
         case fields([String])
     }
 
@@ -76,7 +76,8 @@ public final class LibraryCatalog: Sendable {
         }
     }
 
-    /// Nil if the function is missing, or if libraries must be examined first.
+    /// The flags of the function; nil if it is missing, if libraries must be examined first, or if the catalog is not
+    /// at `generation`.
     public func rules(ofFunction name: ByteView, generation: UInt64) -> ScriptRules? {
         guard case .found(_, let rules) = lookUp(LibraryFunction.fold(name), generation: generation) else { return nil }
         return rules
@@ -92,7 +93,8 @@ public final class LibraryCatalog: Sendable {
         }
     }
 
-    /// Reads the stale texts without running them. The caller locks their partition; `examined` were just stored.
+    /// Reads the stale libraries from the stored hash without running them. The caller locks its partition. `examined`
+    /// are libraries that the caller has just run and stored, so that they need no second examination.
     public func update(from stored: CollectionHandle?, examined: [Library], loadedScripts: Int, generation: UInt64) {
         let examined = Dictionary(examined.map { ($0.source.field, $0) }) { _, last in last }
         let staleFields = contents.withLock { exchange(&$0.staleFields, with: []) }
@@ -242,7 +244,7 @@ private struct CatalogContents {
             owners[function.foldedName]?.removeAll { $0.field == field }
             if owners[function.foldedName]?.isEmpty == true { owners[function.foldedName] = nil }
         }
-        // A library that failed may fit now.
+        // The removal has freed memory and function names, so a library that failed to load is retried soon.
         if !library.functions.isEmpty { retries.delayMilliseconds = RetrySchedule.firstDelayMilliseconds }
         assert(registeredBytes >= 0 && registeredCount >= owners.count)
     }

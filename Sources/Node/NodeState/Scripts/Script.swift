@@ -80,7 +80,8 @@ public final class Script: Sendable {
         codeStart = end
     }
 
-    /// The length is limited because the line is parsed outside any time limit, and for a library on every node.
+    /// The offset of the first line break; nil if the first 4096 bytes have none. The length is limited because the
+    /// line is parsed outside any time limit, and for a library on every node.
     static func endOfFirstLine(_ text: ByteView) -> Int? { text.slice(0, min(text.count, 4096)).firstIndex(of: 10) }
 
     private static func rules(_ line: String) throws(CommandError) -> ScriptRules {

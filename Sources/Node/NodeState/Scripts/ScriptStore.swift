@@ -51,14 +51,14 @@ public final class ScriptStore: Sendable {
         var scripts: [ScriptHash: Script] = [:]
         var oldestFirst: ArraySlice<ScriptHash> = []
         var bytes = 0
-        /// The scripts that only the requests of other nodes have brought.
+        /// The cached scripts that came only with forwarded requests, and not with an EVAL of this node's own clients.
         var brought: Set<ScriptHash> = []
     }
 
     private let texts = Guarded(Texts())
     private let changes = Atomic<UInt64>(1)
     public let libraries = LibraryCatalog()
-    /// The total of all threads' Lua states.
+    /// The total memory of all threads' Lua states.
     public let memoryBytes = Atomic<Int>(0)
     public let long = Guarded<LongScript?>(nil)
     /// SCRIPT KILL sets it, and the script thread clears it before its next script.
@@ -71,9 +71,10 @@ public final class ScriptStore: Sendable {
     private let busyThreshold = Atomic<Int64>(0)
     /// The process is shutting down, and no script may delay it.
     public let isClosed = Atomic<Bool>(false)
-    /// The keys that the script thread copies in parts. A loop reads them when that thread reserves partitions.
+    /// The source keys of the command that the script thread is running in parts; empty if there is none. A loop reads
+    /// them when that thread reserves partitions.
     public let copiedKeys = Guarded<Set<[UInt8]>>([])
-    /// How long a script may run on an event loop. `ticksMax` limits its total time.
+    /// How long a script may run on an event loop before it has to move to the script thread.
     public let loopTicksMax = Atomic<UInt64>(.max)
     public let ticksMax = Atomic<UInt64>(.max)
     private let luaBytesMax = Atomic<Int>(0)
@@ -96,16 +97,18 @@ public final class ScriptStore: Sendable {
         return bytes > 0 ? bytes : nil
     }
 
-    /// While this is unchanged, a thread may run its compiled code without checking the stored texts.
+    /// Rises with each change of the stored scripts or libraries. While it is unchanged, a thread may run its compiled
+    /// code without checking the stored texts.
     public var generation: UInt64 { changes.load(ordering: .relaxed) }
 
-    /// After a change of the stored texts, the caller must still hold `StoredCode.partition`.
+    /// Marks these libraries as stale, and raises `generation`. Call it after a change of the stored texts, before
+    /// `StoredCode.partition` is unlocked.
     public func noteChange(of changed: LibraryCatalog.Selection) {
         libraries.markStale(changed)
         changes.add(1, ordering: .relaxed)
     }
 
-    /// Takes an `Announcement.changed` of `StoredCode.database`.
+    /// Like `noteChange(of:)`, for the contents of an `Announcement.changed` in `StoredCode.database`.
     public func noteChange(key: [UInt8], type: ValueType?, element: [UInt8]?) {
         guard key.withView({ $0 == StoredCode.libraries.key }) else { return noteChange(of: .fields([])) }
         guard type == .hash, let element else { return noteChange(of: .all) }
@@ -116,7 +119,8 @@ public final class ScriptStore: Sendable {
 
     public var evaluated: (count: Int, bytes: Int) { texts.withLock { ($0.scripts.count, $0.bytes) } }
 
-    /// Caches a script from EVAL, so that EVALSHA finds it until it is evicted.
+    /// Caches a script from EVAL, so that EVALSHA finds it until it is evicted. `isBrought` says that it came with a
+    /// forwarded request.
     public func remember(_ script: Script, isBrought: Bool = false) {
         texts.withLock { texts in
             if !isBrought { texts.brought.remove(script.hash) }
@@ -140,8 +144,9 @@ public final class ScriptStore: Sendable {
         return !texts.isEmpty || hashes.allSatisfy { $0.withView { ScriptHash(digits: $0) }.flatMap(find) != nil }
     }
 
-    /// Call when another node has flushed the loaded scripts. A forwarded EVALSHA may have left a copy of one here, which
-    /// would keep running. Call before `noteChange`, so that the threads drop their compiled code too.
+    /// Removes the cached scripts that came only with forwarded requests. Call when another node has flushed the loaded
+    /// scripts, because a copy left here by a forwarded EVALSHA would keep running. Call before `noteChange`, so that
+    /// the threads drop their compiled code too.
     public func removeBrought() {
         texts.withLock { texts in
             let brought = exchange(&texts.brought, with: [])
@@ -174,7 +179,8 @@ public final class ScriptStore: Sendable {
 
     public func setOverdueStrong(_ script: LongScript?, slotKey: UInt64) { overdue.withLock { $0[slotKey] = script } }
 
-    /// Returns whether a script of this kind was running on that strong keyspace, or on any.
+    /// Marks the running scripts of this kind as killed, in that strong keyspace or, if it is nil, in all. Returns
+    /// whether there were any.
     public func killStrong(_ kind: ScriptKind, in keyspace: KeyspaceID? = nil) -> Bool {
         strong.withLock { scripts in
             let ids = scripts.filter { $0.value.kind == kind && $0.key == (keyspace ?? $0.key) }.keys

@@ -29,7 +29,7 @@ public final class IndexMemory: Sendable {
     public var isAbandoned: Bool { hasShortage.load(ordering: .relaxed) }
     var isBuilding: Bool { !isAbandoned && state.withLock { $0.sum.seenKeyCount < $0.sum.keyCount } }
 
-    /// Nil unless the index is abandoned.
+    /// The estimated memory that the whole index needs; nil unless the index is abandoned.
     public var neededBytes: Int? { isAbandoned ? state.withLock { $0.shortage?.neededBytes } : nil }
 
     public func replace(_ former: Progress, with current: Progress) {
@@ -40,7 +40,7 @@ public final class IndexMemory: Sendable {
         }
     }
 
-    /// Returns false if it is abandoned already.
+    /// Marks the index as abandoned, and estimates the memory that it needs. Returns false if it was abandoned already.
     fileprivate func abandon(dataBytes: Int) -> Bool {
         state.withLock { state in
             guard state.shortage == nil else { return false }
@@ -69,7 +69,8 @@ public final class IndexMemory: Sendable {
 }
 
 extension StoredIndex {
-    /// Nil unless the index is abandoned.
+    /// A text that says how much memory the index needs, and which `memory-limit` would suffice; nil unless the index
+    /// is abandoned.
     public func shortageText(on node: Node) -> String? {
         memory.neededBytes.map { bytes in
             let limitBytes = MemoryShares.limitBytes(forData: node.memory.dataBytes + bytes)

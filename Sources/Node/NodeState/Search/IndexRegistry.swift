@@ -6,10 +6,11 @@ import A2Base
 import A2Keyspace
 import Synchronization
 
-/// An immutable index definition, as routing and access control see it. The commands add its schema.
+/// An immutable index definition, as routing and access control see it. A subclass in the search commands adds the
+/// schema.
 open class StoredIndex: @unchecked Sendable {
     public let name: [UInt8]
-    /// The whole definition. Nodes rebuild an index only when these change.
+    /// The whole definition, encoded. Nodes rebuild an index only when these bytes change.
     public let bytes: [UInt8]
     public let prefixes: [[UInt8]]
     public let memory = IndexMemory()
@@ -29,7 +30,7 @@ open class StoredIndex: @unchecked Sendable {
     }
 }
 
-/// The rows of an aggregation that a client has yet to read. The commands add the rows.
+/// The rows of an aggregation that a client has yet to read. A subclass in the search commands holds the rows.
 open class StoredCursor: @unchecked Sendable {
     public let bytes: Int
     public let idleMillisecondsMax: Int64
@@ -55,7 +56,7 @@ public final class IndexRegistry: Sendable {
         public var indexes: [StoredIndex] = []
         /// The name of the index for each alias.
         public var aliases: [[UInt8]: [UInt8]] = [:]
-        /// For FT.SPELLCHECK. None is empty.
+        /// The words of each dictionary of FT.SPELLCHECK, by its name. A dictionary without words has no entry.
         public var dictionaries: [[UInt8]: Set<[UInt8]>] = [:]
 
         public init() {}
@@ -75,11 +76,13 @@ public final class IndexRegistry: Sendable {
     public static var key: ByteView { ByteView("{a2}indexes") }
     public static let cursorCountMax = 1024
 
-    /// Rises after each change of the definitions, or of which of them fit. It is 0 on a node that has never had one.
+    /// Rises when an index is created, changed, dropped, abandoned or resumed. It is 0 on a node that has never had an
+    /// index.
     public var generation: UInt64 { changes.load(ordering: .acquiring) }
     public var contents: Contents { current.withLock { $0 } }
 
-    /// The caller holds the partition of the stored definitions.
+    /// Replaces `contents`, and raises `generation` if the indexes differ. The caller holds the partition of the stored
+    /// definitions.
     public func adopt(_ new: Contents) {
         let former = current.withLock { exchange(&$0, with: new) }
         if !former.indexes.elementsEqual(new.indexes, by: ===) { noteChange() }
@@ -94,7 +97,7 @@ public final class IndexRegistry: Sendable {
         return true
     }
 
-    /// The name of a field without its kind.
+    /// The name of the field that stores a word of a dictionary, without the leading `FieldKind` byte.
     public static func field(of word: [UInt8], inDictionary dictionary: [UInt8]) -> [UInt8] {
         var name = ByteBuffer()
         name.append(words: [dictionary, word])
@@ -125,7 +128,8 @@ public final class IndexRegistry: Sendable {
         return isStored
     }
 
-    /// Removes a cursor, so that only one thread at a time reads it.
+    /// Removes and returns a cursor, so that only one thread at a time reads it. Nil if the id is unknown, or `isMeant`
+    /// rejects the cursor.
     public func takeCursor(_ id: Int64, _ memory: borrowing MemoryBudget, where isMeant: (StoredCursor) -> Bool)
         -> StoredCursor?
     {

@@ -23,7 +23,8 @@ public struct CommandLog: ~Copyable, Sendable {
         withProfile { _ in }
     }
 
-    /// The session of HOTKEYS; nil before START and after RESET.
+    /// Lends the session of HOTKEYS, which is nil before START and after RESET. Afterwards it updates
+    /// `unmeasuredBytesMax`.
     public func withProfile<Result: Sendable>(_ body: (inout KeyProfile?) -> Result) -> Result {
         profile.withLock { profile in
             let result = body(&profile)
@@ -50,7 +51,8 @@ public struct CommandLog: ~Copyable, Sendable {
         withProfile { $0?.add(command, arguments, cost, nowMilliseconds: now) }
     }
 
-    /// For a reply that is written in a later turn than its command ran.
+    /// Logs the command if its reply is large enough for COMMANDLOG. Call it directly for a reply that is written in a
+    /// later turn than its command ran.
     public func noteReply(
         bytes: Int, _ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session,
         nowMilliseconds now: Int64

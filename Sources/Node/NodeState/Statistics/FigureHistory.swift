@@ -28,7 +28,7 @@ public final class FigureHistory: Sendable {
     /// Written by the first event loop.
     private let state = Guarded(State())
 
-    /// Called ten times a second. `commands` is the total of applications since startup.
+    /// Called ten times a second. `commands` is the number of commands that applications have run since startup.
     func tick(
         _ cluster: borrowing ClusterStatus, _ process: ProcessInterface, commands: @autoclosure () -> UInt64,
         usedBytes: Int, nowMilliseconds now: Int64

@@ -67,7 +67,8 @@ public final class HotKeys: Sendable {
         var uses = 0
         var writes = 0
         var samples = 1
-        /// This key's uses minus those of competing keys. The key loses the slot at zero.
+        /// This key's uses minus those of the other keys that have competed for the slot. The key loses the slot when
+        /// this reaches zero.
         var lead = 0
     }
 

@@ -32,7 +32,7 @@ public struct KeyProfile: Sendable {
         }
     }
 
-    /// Nil for a metric that was not asked for.
+    /// The ranking by time and, below, by traffic. Each is nil if HOTKEYS START did not ask for that metric.
     public var byTime: Ranking?
     public var byTraffic: Ranking?
     public var shownCount = 10
@@ -48,7 +48,8 @@ public struct KeyProfile: Sendable {
     public private(set) var selected = Cost()
     /// The cost of the sampled commands.
     public private(set) var sampled = Cost()
-    /// The CPU time of the process at the start, and at the end once it is known.
+    /// The readings of the process, for its CPU time, at the start of the session. `after` has those at the end, once
+    /// they are known.
     public let before: ProcessReadings
     public var after: ProcessReadings?
     private var random: SeededRandom

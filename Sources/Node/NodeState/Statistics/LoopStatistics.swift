@@ -94,7 +94,8 @@ public final class LoopStatistics: Sendable {
         {
             return
         }
-        // A forwarded request omits the user's name if that user may do everything.
+        // The failure has no user name for `User.unrestricted`, because a forwarded request omits the name of a user
+        // who may do everything.
         let name = user === User.unrestricted ? nil : user?.name
         let failure = CommandFailure(code: code, row: command?.pointee.index, user: name)
         failures.withLock { $0.add(failure) }
@@ -105,7 +106,8 @@ public final class LoopStatistics: Sendable {
 
     func callCount(_ row: Int) -> UInt64 { rows[row * Self.wordsPerRow].load(ordering: .relaxed) }
 
-    /// Called by the loop itself.
+    /// Makes the counters of the loop's execution context readable from other threads. Only the loop's own thread calls
+    /// it.
     public func publish(_ counts: LoopCounts.Values) { published.values = counts }
 
     public var counts: LoopCounts.Values { published.values - baseline.values }

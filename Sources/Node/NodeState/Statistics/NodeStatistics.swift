@@ -9,7 +9,8 @@ public struct TickRate: Sendable {
 
     public func microseconds(_ ticks: UInt64) -> UInt64 { UInt64(Double(ticks) * nanosecondsPerTick / 1000) }
 
-    /// For thresholds, which are compared with `>`: one tick less, so that reaching the threshold counts.
+    /// Converts a threshold to ticks. The result is one tick less, because thresholds are compared with `>`, and a
+    /// duration equal to the threshold has to pass.
     public func ticks(microseconds: Int) -> UInt64 {
         let ticks = Double(microseconds) * 1000 / nanosecondsPerTick
         return ticks < 1 ? 0 : UInt64(min(ticks, 0x1p62)) - 1

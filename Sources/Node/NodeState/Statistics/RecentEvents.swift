@@ -9,10 +9,10 @@ public final class RecentEvents: Sendable {
         public let text: String
     }
 
-    /// Begins the lines of redis.log, which may contain values.
+    /// The prefix of the log lines that scripts write with redis.log. Such lines may contain the values of keys.
     public static let scriptPrefix = "a script says: "
     private static let eventsMax = 1000
-    /// Scripts can log text of any length.
+    /// An event's text is cut to this length, because scripts can log text of any length.
     private static let textBytesMax = 512
 
     /// Written by every thread that logs.

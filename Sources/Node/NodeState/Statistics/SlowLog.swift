@@ -5,7 +5,7 @@ public final class SlowLog: Sendable {
     public struct Entry: Sendable {
         public let id: Int64
         public let unixSeconds: Int64
-        /// Microseconds, or bytes.
+        /// The command's duration in microseconds, or in the logs of large requests and replies their size in bytes.
         public let amount: UInt64
         public let arguments: [[UInt8]]
         public let clientAddress: [UInt8]

@@ -72,7 +72,8 @@ extension KeyspaceCatalog.Entry {
     public var isReturned: Bool { outcomes.values.contains(where: \.isReturned) }
     public var isConverting: Bool { order != nil && outcome == nil }
 
-    /// The keyspace has the keys, as far as the catalog knows.
+    /// Whether the keys under the prefix are strong keys, as far as the catalog knows: the keyspace is open, not
+    /// released, and not still being adopted.
     public var holdsKeys: Bool { isOpen && !isReturned && !(isConverting && release == nil) }
 
     /// Whether this member has nothing left to do for a conversion.

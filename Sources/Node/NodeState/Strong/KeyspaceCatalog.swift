@@ -83,9 +83,9 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         /// A recovery has dropped this keyspace, so its voters may have acknowledged writes that the new keyspace
         /// lacks.
         public var isSuperseded = false
-        /// Its voters belong to another cluster, so the node recovers it without an operator.
+        /// The keyspace's voters belong to another cluster, so the node recovers the keyspace without an operator.
         public var isRestored = false
-        /// All its fields but `dropped`.
+        /// The names of all fields of this entry in the stored hash, except the field `dropped`.
         public var fieldNames: [[UInt8]] = []
 
         /// The sum of the hashes of its fields.
@@ -124,7 +124,8 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         keyHash(value, seed: keyHash(field, seed: 1))
     }
 
-    /// Makes the catalog that of these fields. Only the entries that have changed are decoded again.
+    /// Updates the catalog to match the stored hash, whose fields `forEachField` visits. Only the entries that have
+    /// changed are decoded again.
     public mutating func reread(_ forEachField: ((_ field: ByteView, _ value: ByteView) -> Void) -> Void) {
         var changed = [KeyspaceID: UInt64](minimumCapacity: entries.count + 1)
         forEachField { field, value in
@@ -138,7 +139,8 @@ public struct KeyspaceCatalog: Equatable, Sendable {
         }
     }
 
-    /// Ignores the fields of later versions.
+    /// Decodes one field of the stored hash into its entry. A field of an unknown kind, from a later version, is
+    /// ignored.
     public mutating func add(field: ByteView, value: ByteView) {
         guard let id = Self.id(of: field), let kind = Field(rawValue: field[8]) else { return }
         let index = place(of: id)

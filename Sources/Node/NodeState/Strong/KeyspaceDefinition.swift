@@ -30,7 +30,7 @@ public struct KeyspaceDefinition: Equatable, Sendable {
         self.scope = scope
     }
 
-    /// Derives the name.
+    /// Derives the name from the database and the prefix, such as "db0-jobs:".
     public init(database: Int, prefix: [UInt8]) {
         let suffix = prefix.prefix(48).map { Self.isNameByte($0) ? $0 : UInt8(ascii: "_") }
         self.init(name: "db\(database)" + (suffix.isEmpty ? "" : "-" + suffix.text), database: database, prefix: prefix)
@@ -46,7 +46,7 @@ public struct KeyspaceDefinition: Equatable, Sendable {
         97...122 ~= asciiLowercased(byte) || 48...57 ~= byte || "_.:-".utf8.contains(byte)
     }
 
-    /// Whether a key of its database belongs to it.
+    /// Whether the key begins with the prefix. The caller has to compare the database.
     public func contains(_ key: ByteView) -> Bool {
         prefix.count <= key.count && prefix.withView { key.slice(0, $0.count) == $0 }
     }
@@ -57,7 +57,8 @@ public struct KeyspaceDefinition: Equatable, Sendable {
 
     public func overlaps(_ other: KeyspaceDefinition) -> Bool { covers(other) || other.covers(self) }
 
-    /// Whether both come from the same A2.KEYSPACE CREATE.
+    /// Whether `other` repeats the same A2.KEYSPACE CREATE, that is, whether the two are equal apart from `hashSeed`
+    /// and `adoption`.
     public func isRepeated(by other: KeyspaceDefinition) -> Bool {
         var other = other
         other.hashSeed = hashSeed
@@ -95,7 +96,7 @@ public struct KeyspaceDefinition: Equatable, Sendable {
 
 /// The figures that an owner reports to all nodes.
 public struct KeyspaceSummary: Equatable, Sendable {
-    /// The number of entries in the state that they describe.
+    /// The number of log entries that had been applied when these figures were taken.
     public var index = 0
     public var keys = 0
     public var volatileKeys = 0
@@ -131,7 +132,7 @@ extension ByteBuffer {
 
     public mutating func appendCounted(_ bytes: [UInt8]) { bytes.withView { appendCounted($0) } }
 
-    /// The same encoding as for a command.
+    /// Appends the number of words, and then each word with its length. Commands are encoded in the same way.
     public mutating func append(words: [[UInt8]]) {
         append(varint: words.count)
         for word in words { appendCounted(word) }
@@ -150,7 +151,7 @@ extension ByteReader {
         VersionVector((0..<min(count(), Replica.countMax)).map { _ in stamp() })
     }
 
-    /// A count or an index, small enough that sums of them cannot overflow.
+    /// Reads a count or an index. It fails the reader for 2^52 or more, so that sums of such numbers cannot overflow.
     public mutating func figure() -> Int {
         let value = varint()
         if value < 1 << 52 { return Int(value) }

@@ -49,7 +49,7 @@ private struct PrefixTable {
         return wider.first { $0.definition.contains(key) }
     }
 
-    /// Returns false, and adds nothing, if another has all its keys.
+    /// Adds the keyspace. Returns false, and adds nothing, if the prefix of an earlier keyspace covers its prefix.
     mutating func add(_ new: Keyspace) -> Bool {
         guard new.definition.prefix.withView(keyspace(of:)) == nil else { return false }
         let place = new.definition.prefix.withView(count(upTo:))

@@ -24,12 +24,13 @@ public struct KeyspaceRegistry: ~Copyable, Sendable {
         public fileprivate(set) var declared: [KeyspaceDefinition] = []
         public fileprivate(set) var map = KeyspaceMap([])
         public fileprivate(set) var generation: UInt64 = 0
-        /// The latest generation in which a conversion began, or moved keys to the other side.
+        /// The latest `generation` in which a conversion began, or turned CRDT keys into strong keys or the reverse.
         public fileprivate(set) var conversionGeneration: UInt64 = 0
-        /// The keyspaces that have been released or dropped. The catalog forgets none, so all nodes come to agree on it.
+        /// The number of keyspaces that have been released or dropped. The catalog forgets none of them, so all nodes
+        /// come to agree on this number.
         public fileprivate(set) var endedCount = 0
 
-        /// The keyspaces whose keys are still CRDT keys here.
+        /// The keyspaces that are being adopted, and whose keys this process still serves as CRDT keys.
         public var adopting: [Keyspace] {
             converted.filter { !routes($0) && stances[$0.id] != .returned }.compactMap { entry in
                 entry.definition.map { Keyspace(entry.id, $0, isOpen: true) }
@@ -58,13 +59,14 @@ public struct KeyspaceRegistry: ~Copyable, Sendable {
     private let replyLimit = Atomic<Int>(0)
     /// The number of keys in the latest reply from each keyspace, which is newer than the owner's periodic summary.
     private let heardCounts = Guarded<[KeyspaceID: (index: Int, keys: Int)]>([:])
-    /// The node has once had all its keyspaces and votes. One that is created later does not make it unready.
+    /// Set once the node has opened all its keyspaces and caught up with them. It stays set, so that a keyspace created
+    /// later does not make the node unready.
     fileprivate let hasStarted = Atomic<Bool>(false)
     public let noQuorumErrors = Atomic<Int>(0)
     public let uncertainErrors = Atomic<Int>(0)
     public let retries = Atomic<Int>(0)
 
-    /// Rises with every change. It is zero on a node that has never had a keyspace.
+    /// Rises with every change of `contents`. It is zero on a node that has never had a keyspace.
     @inlinable @inline(__always)
     public var generation: UInt64 { changes.load(ordering: .acquiring) }
 
@@ -186,7 +188,7 @@ public struct KeyspaceReport: Sendable {
     /// The conversion that is under way.
     public let conversion: ConversionOrder?
 
-    /// Sorted by name.
+    /// The reports of all keyspaces, sorted by name. `includesAdopting` adds those whose keys are still CRDT keys here.
     public static func all(on node: Node, includesAdopting: Bool = false) -> [KeyspaceReport] {
         if node.cluster.keyspaces.generation == 0 { return [] }
         let statuses = node.process.keyspaceStatuses()

@@ -2,7 +2,7 @@
 import A2Consensus
 
 public enum ReadMode: Sendable {
-    /// The owner answers, after a quorum has confirmed it.
+    /// The owner answers, after a quorum has confirmed that it is still the owner.
     case consistent
     /// A voter of this region answers from its committed state.
     case local
@@ -10,7 +10,8 @@ public enum ReadMode: Sendable {
     case nearest
 }
 
-/// Names a client's watched keys at the owner. No other owner, and no later ballot, knows it.
+/// Names a client's watched keys at the keyspace's owner. The token is unknown to any other owner, and to the same node
+/// under a later ballot.
 public struct WatchToken: Equatable, Sendable {
     public let ballot: Ballot
     public let counter: Int
@@ -35,7 +36,8 @@ public struct StrongSession: Sendable {
     }
 
     public var readMode = ReadMode.consistent
-    /// The keyspaces' replies to the next command, which spans them and the CRDT keys.
+    /// For a command that spans strong keyspaces and the CRDT keys: the keyspaces' replies, collected before the
+    /// command runs here. Otherwise nil.
     public var gathered: [[UInt8]]?
     public var redirect = Redirect.refused
     /// The session stands for a client at a keyspace's voter, where the reasons to reject CRDT writes do not apply.

@@ -134,7 +134,8 @@ struct VectorColumn {
         return column
     }
 
-    /// Visits the candidates' vectors with their distances. It may leave out those that are farther than `limit`.
+    /// Visits the candidates' vectors with their distances from `target`. It may leave out those that are farther than
+    /// `limit`.
     @inline(always)
     func measure(
         _ target: VectorTarget, among candidates: DocumentSet, limit: Double,
@@ -143,7 +144,7 @@ struct VectorColumn {
         let metric = target.format.metric
         func visit(_ index: Int, _ distance: @autoclosure () -> Double) {
             guard case let document = Int(documents[index]), candidates.contains(document) else { return }
-            // Components that are not finite put a vector last.
+            // A NaN distance, from components that are not finite, becomes infinity, so that the vector sorts last.
             let distance = distance()
             body(document, distance.isNaN ? .infinity : distance)
         }

@@ -4,7 +4,8 @@ import A2Base
 import A2CIntrinsics
 
 struct FlatArray<Element: BitwiseCopyable>: ~Copyable {
-    /// Never read while the array is empty. Views are not optional, so it is not nil.
+    /// Points to a placeholder while nothing is allocated, because a `ByteView` needs a pointer that is not nil. The
+    /// placeholder is never read.
     private var start = UnsafeMutableRawPointer(mutating: ByteView.empty.start).assumingMemoryBound(to: Element.self)
     private(set) var count = 0
     private var capacity = 0

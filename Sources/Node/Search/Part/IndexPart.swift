@@ -25,7 +25,7 @@ public final class IndexPart {
         var numbers = Column<Double>()
         var places = Column<Coordinates>()
         var vectors = VectorColumn()
-        /// Numbers in `IndexPart.sortKeys`.
+        /// Each document's sort key, as its term number in `IndexPart.sortKeys`.
         var sortKeys = Column<UInt32>()
         var missing = DocumentSet()
 
@@ -38,7 +38,7 @@ public final class IndexPart {
     let schema: Schema
     public let positions: Range<Int>
     private let seed: UInt64
-    /// The value of a key is its latest number.
+    /// The names of the keys. The value stored with each name is the key's latest document number.
     let keys: TermTable
     private(set) var keyOfDocument: [UInt32] = []
     private(set) var positionOfDocument: [UInt32] = []
@@ -75,7 +75,7 @@ public final class IndexPart {
         sortKeys = TermTable(seed: seed)
     }
 
-    /// One more than the highest number.
+    /// One more than the highest document number, stale numbers included.
     var numberCount: Int { keyOfDocument.count }
 
     public var footprintBytes: Int {
@@ -102,7 +102,8 @@ public final class IndexPart {
 
     // MARK: Copying
 
-    /// The parts that should replace this one: two if it is full, and one if many of its entries are stale or scattered.
+    /// The parts that should replace this one: two if it is full, one if many of its entries are stale or scattered,
+    /// and otherwise nil.
     public func makeSuccessors() -> [IndexPart]? {
         let keyCount = numberCount - staleCount
         let postingBytes = fields.reduce(text.words.postingBytes) { $0 + $1.tags.postingBytes }
@@ -163,7 +164,8 @@ public final class IndexPart {
         text.append([], schema, Stemmer(language: schema.language))
     }
 
-    /// `matches` has the values at the identifier of each field. The deadline is the first at which one may change.
+    /// Indexes a key as a document. `matches` has the values at the identifier of each field. The deadline is the
+    /// earliest time at which one of these values may change by expiry.
     public func insert(
         _ key: ByteView, at position: Int, matches: Result<[[StoredValue]], SearchError>, deadlineMilliseconds: Int64?,
         traits: DocumentRules.Traits, stemmer: Stemmer
@@ -245,7 +247,7 @@ public final class IndexPart {
         }
     }
 
-    /// Removes the keys whose deadlines have come, and passes them to `body`, which has to have them read again.
+    /// Removes the keys whose deadlines have come, and passes each to `body`, which must mark it to be indexed again.
     public func removeDue(atMilliseconds now: Int64, _ body: (ByteView) -> Void) {
         guard earliestDeadlineMilliseconds <= now else { return }
         var earliest = Int64.max
@@ -279,7 +281,7 @@ public final class IndexPart {
         return totals
     }
 
-    /// For a numeric field, or one with sort keys.
+    /// The value by which the document sorts in a numeric field, or in a field with sort keys; nil if it has none.
     func sortValue(of field: Int, in document: Int) -> Value? {
         if schema.fields[field].isNumeric { return fields[field].numbers.firstValue(of: document).map(Value.number) }
         return fields[field].sortKeys.firstValue(of: document).map { .text(sortKeys.withTerm(Int($0), \.array)) }
@@ -290,7 +292,7 @@ public final class IndexPart {
 public struct PartSlice {
     public let part: IndexPart
     public let start: Int
-    /// Nil for all of them.
+    /// The documents in this slice; nil if these are all live documents of the part.
     private var selection: DocumentSet?
 
     public init(_ part: IndexPart, from start: Int, where isVisible: ((ByteView) -> Bool)?) {

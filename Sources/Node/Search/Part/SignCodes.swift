@@ -51,7 +51,7 @@ struct SignCodes {
     var footprintBytes: Int { centre.footprintBytes + blocks.footprintBytes }
     var needsNewCentre: Bool { centredCount < Self.centredCountMax && count >= 2 * centredCount }
 
-    /// Adds the vector with which the components begin.
+    /// Adds one vector, which is the start of `components`. Further components are ignored.
     mutating func append(_ components: ArraySlice<Float>) {
         let place = count % Self.blockCount
         if place == 0 {
@@ -82,7 +82,8 @@ struct SignCodes {
         }
     }
 
-    /// Lends the vectors whose distance may be `limit` or less, and any whose estimate is no number.
+    /// Passes to `body` the indexes of the vectors whose distance may be `limit` or less, and of those whose estimate
+    /// is NaN.
     @inline(always)
     func withVectors(
         near table: SignTable, limit: Float, margin: Float,

@@ -18,7 +18,7 @@ final class TermTable {
     private let seed: UInt64
     private var bytes = FlatArray<UInt8>()
     private var terms = FlatArray<Term>()
-    /// The terms before this number ascend.
+    /// The terms with a number below this one are sorted by their bytes.
     private var sortedCount = 0
     /// Open addressing. A slot holds a term's number plus one, or zero. Its spare high bits are those of the term's
     /// hash, so that a search rarely reads another term.
@@ -40,7 +40,7 @@ final class TermTable {
     @inline(always)
     func withTerm<Result>(_ number: Int, _ body: (ByteView) -> Result) -> Result { body(term(number)) }
 
-    /// Negative until it is set.
+    /// The number that the table's owner stores with a term; negative until it is set.
     subscript(valueOf number: Int) -> Int {
         @inline(always) get { terms[number].value }
         @inline(always) set { terms[number].value = newValue }
@@ -85,7 +85,7 @@ final class TermTable {
         if slots.count > 0 { slots.prefetch(Int(truncatingIfNeeded: keyHash(term, seed: seed)) & (slots.count - 1)) }
     }
 
-    /// A new term gets the next number.
+    /// Returns the term's number. A term that is not in the table yet is added with the next number.
     func insert(_ new: ByteView) -> Int {
         if 4 * count >= 3 * slots.count { grow() }
         let (slot, tag) = find(new)
@@ -163,7 +163,7 @@ private struct PostingReader {
 ///
 ///     posting = distanceBack document field count positionStep...      all varints
 final class InvertedIndex {
-    /// The value of a term is the offset of its latest posting.
+    /// The value stored with each term is the offset of its latest posting in `postings`.
     let terms: TermTable
     private var postings = FlatArray<UInt8>()
     private var copiedBytes = 0
@@ -199,7 +199,7 @@ final class InvertedIndex {
 
     func insert(_ term: [UInt8]) -> Int { term.withView { terms.insert($0) } }
 
-    /// The positions ascend.
+    /// Appends a posting. `positions` must be in ascending order.
     func add(term: Int, document: Int, field: Int, positions: some Collection<Int>) {
         beginPosting(term: term, document: document, field: field, count: positions.count)
         var previous = 0

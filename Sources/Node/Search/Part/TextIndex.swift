@@ -45,7 +45,8 @@ final class TextIndex {
     private var previousWordOfStem = FlatArray<Int32>()
     private var sizes = FlatArray<TextSize>()
 
-    /// A word is in one chain, so its stem in another language is indexed as a word that begins with this byte.
+    /// A word can be in the chain of only one stem, so its stem in another language is indexed as a word of its own
+    /// that begins with this byte.
     private static var foreignMark: UInt8 { 0xFF }
     /// The gap in word positions that keeps phrases, and words within a slop, from spanning two values of a field.
     /// Across two fields, only phrases are kept from matching.
@@ -64,7 +65,7 @@ final class TextIndex {
 
     func size(of document: Int) -> TextSize { sizes[document] }
 
-    /// Fills an empty index.
+    /// Fills this index, which must be empty, with the documents of `other` that `numbers` keeps.
     func copy(_ other: TextIndex, _ numbers: Renumbering) {
         for former in numbers.kept { sizes.append(other.sizes[former]) }
         let wordNumbers = words.copy(other.words, numbers)
@@ -82,7 +83,8 @@ final class TextIndex {
         return totals
     }
 
-    /// Adds the next document. Call it for every number, also without texts. `foreign` is for a document in another language.
+    /// Adds the texts of the next document. Call it for every document number, even one without texts. `foreign` is the
+    /// stemmer of the document's own language, if that is not the index's.
     func append(
         _ texts: [(field: Int, values: [[UInt8]])], _ schema: Schema, _ stemmer: Stemmer, foreign: Stemmer? = nil
     ) {

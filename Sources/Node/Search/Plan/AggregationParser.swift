@@ -15,7 +15,7 @@ extension QueryPlan {
     private static var clauseCountMax: Int { 128 }
     private static var sortedPage: Range<Int> { 0..<10 }
 
-    /// `words` follow the query.
+    /// `text` is the query, and `words` are the arguments after it.
     public init(aggregate text: [UInt8], words: [[UInt8]], _ schema: Schema) throws(SearchError) {
         self.init(layout: RowLayout(schema))
         var options = QueryOptions()

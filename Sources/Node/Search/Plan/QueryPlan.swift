@@ -67,7 +67,7 @@ public struct QueryPlan {
         return true
     }
 
-    /// KNN becomes the first step.
+    /// Parses the query. If it has a KNN clause, the steps are replaced by one that keeps the nearest matches.
     mutating func setQuery(_ text: [UInt8], _ schema: Schema, _ options: QueryOptions) throws(SearchError) {
         query = try QueryParser.parse(text, schema, options)
         guard let (vector, count) = query.nearest else { return }
@@ -103,7 +103,7 @@ extension WordReader {
         return names
     }
 
-    /// For the word that has just been taken.
+    /// The error for an unknown option, which must be the word that has just been taken.
     func unknown(_ option: [UInt8]) -> SearchError {
         SearchError("Unknown argument `\(option.shown)` at position \(position) for <main>")
     }

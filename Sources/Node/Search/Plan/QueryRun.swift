@@ -14,10 +14,10 @@ public protocol DocumentLoader {
 public final class QueryRun {
     public let plan: QueryPlan
     private var pipeline: Pipeline
-    /// If the first step sorts, a row that it would drop need not be loaded.
+    /// The first step, if it sorts. A row that it would drop need not be loaded.
     private let sorter: Sorter?
     private var source: RowSource?
-    /// The rows of other runs, and how far each has been read. The last comes first.
+    /// The encoded rows from other nodes' runs, and how far each has been read. The last element is read first.
     private var findings: [(bytes: [UInt8], offset: Int)] = []
     public private(set) var matchCount = 0
     /// Nil if every score is zero.
@@ -38,7 +38,7 @@ public final class QueryRun {
         var matchCount = 0
         /// For each part, the range of its score shares in `Scores`.
         var shares: [Range<Int>] = []
-        /// Infinite if it is not known.
+        /// The highest score of a match in the partition; infinite if it is not known.
         var bestScore = 0.0
     }
 
@@ -63,7 +63,8 @@ public final class QueryRun {
         ranksPartitions = needsTermCounts && isByScore && plan.query.vectors.isEmpty
     }
 
-    /// Nil for a slice without documents.
+    /// Points the matcher at the slice's documents, and returns the source of their rows; nil if the slice has no
+    /// documents.
     private func begin(_ slice: PartSlice) -> RowSource? {
         let documents = slice.documents
         if documents.isEmpty { return nil }
@@ -117,8 +118,8 @@ public final class QueryRun {
         return nil
     }
 
-    /// Returns the position up to which the slice was searched. `postpones` is called with the documents that are about
-    /// to be loaded. If it returns true, nothing is searched.
+    /// Searches the slice, and returns the key position (see `IndexPart`) up to which it got. `postpones` is called
+    /// with the documents that are about to be loaded. If it returns true, nothing is searched.
     public func search(_ slice: PartSlice, loader: some DocumentLoader, postpones: ([Int]) -> Bool)
         throws(SearchError) -> Int
     {
@@ -138,13 +139,15 @@ public final class QueryRun {
         return end
     }
 
-    /// For KNN, the distance of the farthest of the nearest so far.
+    /// For KNN, the largest distance among the nearest matches found so far. Infinite until there are enough of them,
+    /// and for other queries.
     private var distanceMax: Double {
         guard plan.query.nearest != nil, let sorter else { return .infinity }
         return sorter.last?.values[sorter.keys[0].slot]?.number ?? .infinity
     }
 
-    /// Returns the position of the first document that is left for another slice.
+    /// Loads the contenders' rows into the pipeline. Returns the key position of the first document that is left for
+    /// another slice.
     private func addRows(
         of contenders: [Int], in slice: PartSlice, _ source: RowSource, _ loader: some DocumentLoader,
         _ postpones: ([Int]) -> Bool
@@ -187,7 +190,8 @@ public final class QueryRun {
 
     /// How many rows the reply would have without its LIMIT. Valid once `takeRows` has returned a row, or nil.
     public var totalCount: Int {
-        // KNN sorts and pages before any step of the client's, and the matches that it drops are no results.
+        // KNN adds a sort and a page before the client's own steps. The matches that these two stages drop are not
+        // counted as results.
         pipeline.totalCount(matchCount: matchCount, skippedStages: plan.query.nearest == nil ? 0 : 2)
     }
 
@@ -215,7 +219,7 @@ private final class RowSource {
     func row(of document: Int, _ loader: some DocumentLoader) throws(SearchError) -> Row {
         var row = Row(key: matcher.part.withKey(of: document, \.array), values: [])
         row.values.reserveCapacity(layout.origins.count)
-        // A query can name one large field thousands of times.
+        // Limit the size of the row, because a query can name one large field thousands of times.
         var bytes = 0
         for origin in layout.origins {
             let loaded = try value(origin, of: document, loader)
@@ -250,7 +254,8 @@ private final class RowSource {
         }
     }
 
-    /// Judges by the sorter's first key, which costs less than the whole row.
+    /// Whether the document may precede the sorter's last row. It compares only the first sort key, which costs less
+    /// than loading the whole row.
     func mayEnter(_ sorter: Sorter, _ document: Int, _ loader: some DocumentLoader) throws(SearchError) -> Bool {
         guard let last = sorter.last else { return true }
         let key = sorter.keys[0]
@@ -261,8 +266,9 @@ private final class RowSource {
 
     /// The matches that the sorter may keep, as far as the index can tell.
     ///
-    /// If the sorter keeps at most `countMax` rows, only the best matches are returned. A larger set is not trimmed: it
-    /// could take several slices, and a match must not be displaced by one that is deleted before its slice.
+    /// If the sorter keeps at most `countMax` rows, only the best matches are returned. A larger set is not trimmed:
+    /// loading it could take several slices, and a match must not be dropped in favour of one that is deleted before it
+    /// is loaded.
     func contenders(among matches: DocumentSet, for sorter: Sorter, trimsTo countMax: Int) -> [Int] {
         let key = sorter.keys[0]
         let origin = layout.origins[key.slot]
@@ -279,7 +285,8 @@ private final class RowSource {
         return ordered.prefix(sorter.countMax).map(\.document)
     }
 
-    /// Every match passes through here, so scores and distances are compared as plain numbers.
+    /// The matches that may sort before the row `last`. Every match passes through here, so scores and distances are
+    /// compared as plain numbers.
     private func documents(among matches: DocumentSet, before last: Row, by key: SortKey, _ isDecisive: Bool) -> [Int] {
         let origin = layout.origins[key.slot]
         let lastValue = last.values[key.slot]

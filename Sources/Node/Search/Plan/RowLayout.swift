@@ -17,7 +17,7 @@ public struct RowLayout: Sendable {
     private(set) var origins: [Origin] = []
     /// The fields of a hash, or the paths in a JSON document, that rows need.
     public private(set) var identifiers: [[UInt8]] = []
-    /// In the order of the reply.
+    /// The slots that have a name, in the order of the reply.
     public private(set) var named: [(name: [UInt8], slot: Int)] = []
     /// Rows have all fields of their documents too.
     var loadsAllFields = false
@@ -83,7 +83,7 @@ public struct RowLayout: Sendable {
         throw SearchError("Property `\(name.shown)` not loaded nor in pipeline")
     }
 
-    /// Only these slots keep their names.
+    /// Records a GROUPBY: only these slots keep their names, and later steps can no longer load from the documents.
     mutating func group(by slots: [Int]) {
         named = slots.compactMap { slot in named.first { $0.slot == slot } }
         isGrouped = true

@@ -20,7 +20,7 @@ extension QueryPlan {
         "HIGHLIGHT", "SUMMARIZE", "EXPLAINSCORE", "EXPANDER", "PAYLOAD", "FORMAT",
     ]
 
-    /// `words` follow the query.
+    /// `text` is the query, and `words` are the arguments after it.
     public init(search text: [UInt8], words: [[UInt8]], _ schema: Schema) throws(SearchError) {
         self.init(layout: RowLayout(schema))
         var options = SearchOptions()
@@ -73,7 +73,7 @@ extension QueryPlan {
         case "WITHSORTKEYS": options.format.hasSortKey = true
         case "INKEYS": options.keys = try reader.list(for: "INKEYS")
         case "INFIELDS": options.query.fieldNames = try reader.list(for: "INFIELDS")
-        // The count is always exact.
+        // Accepted and ignored, because the count is always exact.
         case "WITHCOUNT": break
         case "RETURN":
             options.returned = try reader.namesWithAliases(for: "RETURN")

@@ -5,7 +5,7 @@ import A2Base
 public struct MisspelledWord {
     public let text: [UInt8]
     let pattern: TermPattern
-    /// For each field of the schema.
+    /// For each field of the schema, whether the word is looked for in it.
     var isInField: [Bool]
 
     public func isNear(_ other: [UInt8]) -> Bool { other.withView(pattern.matches) }
@@ -21,7 +21,7 @@ public struct SpellCheck {
     /// The most words in a query. They are limited because each is compared with every word of the index.
     private static var wordCountMax: Int { 256 }
 
-    /// `arguments` follow the query.
+    /// `text` is the query, and `arguments` are the arguments after it.
     public init(_ text: [UInt8], arguments: [[UInt8]], _ schema: Schema) throws(SearchError) {
         var plan = QueryPlan(layout: RowLayout(schema))
         var options = QueryOptions(usesStems: false)

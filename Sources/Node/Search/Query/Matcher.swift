@@ -16,19 +16,19 @@ final class Matcher {
         distances = query.vectors.map { _ in [] }
     }
 
-    /// Turns to the documents of another part. There is at least one.
+    /// Makes `documents` of this part the ones that later calls evaluate. `documents` must not be empty.
     func begin(_ part: IndexPart, among documents: DocumentSet) {
         hits.begin(part)
         self.part = part
         self.documents = documents
     }
 
-    /// The places in `hits`. Valid until the next call.
+    /// The range of indexes in `hits` at which the term's hits in the present part are. Valid until the next call.
     @inline(always)
     func places(ofTerm term: Int) -> Range<Int> { hits.places(of: term, in: part, among: documents) }
 
-    /// The matching documents. For KNN, all with a vector match, because the nearest are chosen across the parts; those
-    /// farther than `distanceMax` are left out, since they cannot be among the nearest.
+    /// The matching documents. For KNN these are all matches that have a vector, because the nearest are chosen across
+    /// the parts later. Those farther than `distanceMax` are left out, since they cannot be among the nearest.
     func matches(distanceMax: Double) -> DocumentSet {
         for vector in distances.indices { distances[vector].removeAll(keepingCapacity: true) }
         let found = matches(of: query.root, among: documents)
@@ -59,7 +59,8 @@ final class Matcher {
         case .circle(let field, let center, let radiusMeters):
             return part.fields[field].places.documents(among: candidates) { center.meters(to: $0) <= radiusMeters }
         case .vectorRange(let vector, let radius):
-            // A radius that was read from a reply must include the vector that had this distance.
+            // For a field of single precision the radius is rounded likewise, so that a distance copied from a reply
+            // includes the vector that had it.
             let isSingle = query.vectors[vector].format.element != .float64
             return documents(among: candidates, within: isSingle ? Double(Float(radius)) : radius, of: vector)
         case .missing(let field): found = part.fields[field].missing
@@ -75,7 +76,8 @@ final class Matcher {
         return found
     }
 
-    /// A word stands for several terms, and these share one set.
+    /// Adds the node's matches to `found`. A word expands to several terms, which thus share one set instead of each
+    /// allocating its own.
     private func addMatches(of node: QueryNode, among candidates: DocumentSet, to found: inout DocumentSet) {
         switch node {
         case .term(let term):
@@ -136,7 +138,8 @@ final class Matcher {
 }
 
 extension Proximity {
-    /// Whether one position can be chosen from each ascending list. No list is empty.
+    /// Whether one position can be chosen from each list so that the choice satisfies the slop and the order. Each list
+    /// must be ascending and not empty.
     fileprivate func admits(_ lists: [[Int]]) -> Bool {
         guard lists.count > 1 else { return true }
         var cursors = lists.map { _ in 0 }

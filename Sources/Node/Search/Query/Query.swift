@@ -3,10 +3,11 @@ import A2CIntrinsics
 
 struct Query {
     var root = QueryNode.nothing
-    /// Nodes refer to these by position, so that a term has the same statistics in every part.
+    /// The terms of the query. A `QueryNode` refers to a term by its index here, so that the term has the same
+    /// statistics in every part.
     var terms: [TextTerm] = []
     var vectors: [VectorTarget] = []
-    /// KNN: only this many matches count, those nearest to one of `vectors`.
+    /// The KNN clause, if any: only the `count` matches nearest to `vectors[vector]` are kept.
     var nearest: (vector: Int, count: Int)?
 }
 
@@ -40,7 +41,7 @@ struct Proximity {
 
 struct TextTerm {
     let pattern: TermPattern
-    /// For each field of the schema.
+    /// For each field of the schema, whether the term is looked for in it.
     let isInField: [Bool]
 }
 

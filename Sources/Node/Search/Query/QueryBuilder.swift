@@ -7,7 +7,7 @@ import A2Base
 /// A field as a query names it.
 struct FieldReference {
     let name: [UInt8]
-    /// In the query.
+    /// The offset of the field's name in the query's text.
     let offset: Int
 
     func error(_ problem: String) -> SearchError { SearchError("\(problem) at offset \(offset) near \(name.shown)") }
@@ -20,7 +20,7 @@ struct QueryBuilder {
     private var query = Query()
     /// The fields in which words are looked for at present.
     var isInField: [Bool]
-    /// As in Redis, a word that is excluded stands only for itself.
+    /// Set inside a negation. As in Redis, an excluded word is not expanded to the other words with its stem.
     var isNegated = false
     private var nodeCount = 0
     private var scanCount = 0
@@ -74,7 +74,8 @@ struct QueryBuilder {
         word.first == UInt8(ascii: "$") ? try parameter(Array(word.dropFirst())) : word
     }
 
-    /// Nil if the field matches nothing. `type` is its name in FT.CREATE.
+    /// The field's index in the schema. If the field is missing or `fits` rejects it, the result is nil in dialect 1,
+    /// and an error otherwise. `type` is the type's name in FT.CREATE, for that error.
     func field(_ reference: FieldReference, ofType type: String, where fits: (Field) -> Bool) throws(SearchError)
         -> Int?
     {
@@ -97,13 +98,14 @@ struct QueryBuilder {
 
     // MARK: Text
 
-    /// Returns the former `isInField`.
+    /// Narrows `isInField` to these fields, and returns its former value.
     mutating func restrictText(to references: [FieldReference]) -> [Bool] {
         let named = Set(references.map(\.name))
         return exchange(&isInField, with: zip(isInField, schema.fields).map { $0 && named.contains($1.name) })
     }
 
-    /// The text of a pattern that is compared with every term.
+    /// Prepares the text of a pattern that is compared with every term: counts the scan against the query's limit,
+    /// checks the length, and lowers the case if `foldsCase`.
     mutating func scanned(_ text: [UInt8], foldsCase: Bool) throws(SearchError) -> [UInt8] {
         try countScan()
         guard text.count <= TermPattern.bytesMax else {
@@ -120,7 +122,8 @@ struct QueryBuilder {
 
     private func isStopWord(_ word: [UInt8]) -> Bool { options.dropsStopWords && schema.stopWords.contains(word) }
 
-    /// A word also matches its stem, and the other words with that stem.
+    /// The node for a word; nil for a stop word. Unless stemming is off, a word also matches its stem, and the other
+    /// words with that stem.
     mutating func word(_ text: [UInt8]) throws(SearchError) -> QueryNode? {
         if text.isEmpty { return try phrase([]) }
         let word = text.lowercased
@@ -303,7 +306,8 @@ struct QueryBuilder {
         -> QueryNode?
     {
         let invalid = SearchError("Invalid value (\(value.shown)) for `\(name.shown)`")
-        // A node has one weight, so that attributes cannot nest nodes without limit.
+        // Apply the attribute inside an existing weight, or replace that weight, so that attributes cannot nest nodes
+        // without limit.
         if case .weighted(let inner, let weight) = node {
             let changed = try apply(attribute: name, value, to: inner)
             return name.keyword == "WEIGHT" ? changed : changed.map { .weighted($0, weight) }

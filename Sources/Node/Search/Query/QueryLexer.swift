@@ -133,7 +133,7 @@ struct QueryLexer {
         return isAt("'") && !isFirstDialect ? text(upTo: "'", from: offset + 1).map(Token.quoted) : nil
     }
 
-    /// The operand itself if no star touches it.
+    /// An `affix` token if a star precedes or follows the operand; otherwise the operand itself.
     private mutating func affix(of operand: Token, allowsPrefix: Bool) -> Token {
         guard allowsPrefix || isAt("*") else { return operand }
         func affix(_ text: [UInt8], isParameter: Bool = false) -> Token {
@@ -157,7 +157,8 @@ struct QueryLexer {
         return true
     }
 
-    /// Moves past `closing` if there is one.
+    /// The text from `start` to the next unescaped `closing`, past which the lexer moves. Nil, without moving, if there
+    /// is no such character.
     private mutating func text(upTo closing: Unicode.Scalar, from start: Int) -> [UInt8]? {
         var end = start
         while end < text.count, text[end] != UInt8(ascii: closing) { end += text[end] == UInt8(ascii: "\\") ? 2 : 1 }
@@ -210,7 +211,8 @@ extension [UInt8] {
         return result
     }
 
-    /// For a tag in a parameter. As in Redis, a backslash stays before a letter or a digit.
+    /// The text without the backslashes before punctuation, for a tag in a parameter. As in Redis, a backslash stays
+    /// before a letter or a digit.
     var withUnescapedPunctuation: [UInt8] {
         var result: [UInt8] = []
         var rest = self[...]

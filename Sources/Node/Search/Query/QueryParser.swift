@@ -151,7 +151,8 @@ struct QueryParser {
         return try builder.term(TermPattern(fuzzy: text, distance: distance))
     }
 
-    /// For the names of the current token.
+    /// The fields that the current token names, each with its offset in the query. From dialect 2 on, an unknown field
+    /// is an error.
     private func references(to names: [[UInt8]]) throws(SearchError) -> [FieldReference] {
         var offset = lexer.tokenStart
         return try names.map { (name) throws(SearchError) in
@@ -182,7 +183,7 @@ struct QueryParser {
         guard isFirstDialect else {
             isInText = true
             defer { isInText = false }
-            // As in Redis, an error of syntax precedes one of the field's type.
+            // Parse the item first, because Redis reports a syntax error before an error about the field's type.
             let node = try item()
             for field in fields { _ = try builder.field(field, ofType: "TEXT") { $0.textWeight != nil } }
             return node

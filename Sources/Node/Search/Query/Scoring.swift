@@ -88,7 +88,7 @@ final class Scores {
     private var kept = FlatArray<Share>()
     private var isKeeping = false
 
-    /// Bounds the memory of a query, and the time to rank its partitions.
+    /// The most shares that a query keeps. This bounds its memory, and the time to rank its partitions.
     private static var keptCountMax: Int { workLimit(1 << 16, small: 8) }
 
     init(for plan: QueryPlan) {
@@ -141,7 +141,7 @@ final class Scores {
         }
     }
 
-    /// Extreme weights must not make a score that cannot be ordered.
+    /// The document's score. Extreme weights can produce NaN, which cannot be ordered, and so becomes 0.
     subscript(document: Int) -> Double { sums[document].isNaN ? 0 : sums[document] }
 
     /// Adds the node's share to those of the candidates that it matches.

@@ -19,14 +19,14 @@ final class TermHits {
     private let queried: [TextTerm]
     private let fieldWeights: [Double]
     private var terms = FlatArray<Term>()
-    /// The lookups point into these.
+    /// The texts of the terms. Each `Term.lookup` points into this array.
     private var bytes = FlatArray<UInt8>()
     private var hits = FlatArray<Hit>()
     /// For each document, the index in `hits` at which it was last added. A stale index is detected by checking that
     /// hit.
     private var placeOfDocument = FlatArray<Int>()
 
-    /// Beyond this, the terms of a long query are read again when they are needed.
+    /// With more hits than this, all are discarded, and the terms of a long query are read again when they are needed.
     private static var hitCountMax: Int { 1 << 16 }
     private static var prefetchedCountMax: Int { 12 }
 
@@ -55,7 +55,8 @@ final class TermHits {
 
     subscript(place: Int) -> Hit { hits[place] }
 
-    /// The places of a term's hits among `documents`, which are the same for the whole part. Valid until the next call.
+    /// The range of indexes of a term's hits among `documents`. The result is cached, so every call for one part must
+    /// pass the same `documents`. Valid until the next call.
     @inline(always)
     func places(of term: Int, in part: IndexPart, among documents: DocumentSet) -> Range<Int> {
         if terms[term].start < 0 { read(term, part, documents) }

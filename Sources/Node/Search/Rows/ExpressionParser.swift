@@ -8,7 +8,7 @@ struct ExpressionParser {
     /// This limit also bounds the depth of the recursion, here and in the evaluation.
     private static var operandCountMax: Int { 128 }
 
-    /// Properties are looked up in `layout`, which loads those that the schema has.
+    /// Properties are resolved to slots of `layout`. A field of the schema that has no slot yet is added to it.
     static func parse(_ text: [UInt8], _ layout: inout RowLayout) throws(SearchError) -> Expression {
         var parser = ExpressionParser(rest: text[...])
         let expression = try parser.expression(above: 0, &layout)

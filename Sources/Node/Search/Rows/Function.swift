@@ -81,7 +81,7 @@ enum Function: String {
         }
     }
 
-    /// Occurrences do not overlap, so that the time stays linear.
+    /// Counts the occurrences of `needle` that do not overlap, so that the time stays linear.
     private static func count(of needle: [UInt8], in text: [UInt8]) -> Int {
         if needle.isEmpty { return text.count + 1 }
         return text.withView { text in

@@ -9,7 +9,7 @@ struct Reducer {
         case minimum = "MIN"
         case maximum = "MAX"
         case distinctCount = "COUNT_DISTINCT"
-        /// a2 counts exactly.
+        /// Approximate in Redis, but a2 counts exactly.
         case roughDistinctCount = "COUNT_DISTINCTISH"
         case distinctList = "TOLIST"
         case deviation = "STDDEV"
@@ -19,7 +19,7 @@ struct Reducer {
     }
 
     let function: Function
-    /// Nil for COUNT.
+    /// The slot that the reducer reads; nil for COUNT.
     let input: Int?
     var output = 0
     /// The fraction of QUANTILE, or the size of RANDOM_SAMPLE.
@@ -62,7 +62,7 @@ final class Grouper {
     private let reducers: [Reducer]
     /// The order of the results does not depend on the hash seed, so the random seed of the process can be used.
     private let groupKeys = TermTable(seed: UInt64(truncatingIfNeeded: Hasher().finalize()))
-    /// In the order of their first rows.
+    /// One row for each group, in the order in which the groups first appeared.
     private var rows = RowQueue()
     /// One for each reducer of each group.
     private var totals: [Total] = []
@@ -150,7 +150,8 @@ final class Grouper {
         }
     }
 
-    /// The next group, after the last `add`.
+    /// The row of the next group, with the results of its reducers; nil after the last group. Call only after the last
+    /// `add`.
     func takeRow() -> Row? {
         let first = rows.takenCount * reducers.count
         guard var row = rows.take() else { return nil }

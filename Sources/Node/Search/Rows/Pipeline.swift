@@ -43,7 +43,7 @@ struct Pipeline {
 
     var firstSorter: Sorter? { if case .sort(let sorter) = stages.first { sorter } else { nil } }
 
-    /// Returns the bytes of the row and of the work on it.
+    /// Passes a row through the stages from `first` on. Returns the bytes of the row and of the work on it.
     mutating func add(_ row: Row, toStage first: Int = 0) throws(SearchError) -> Int {
         var work = RowWork(for: row, bytesMax: bytesMax)
         try pass(row, from: first, &work)
@@ -96,7 +96,8 @@ struct Pipeline {
         if heldBytes > bytesMax { throw .tooLarge }
     }
 
-    /// One slice of the work after the last row. Returns no rows until the result is complete, and nil after its end.
+    /// Does one slice of the work that remains after the last `add`. Returns an empty array until the result is
+    /// complete, then its rows in portions, and nil after its end.
     mutating func takeRows() throws(SearchError) -> [Row]? {
         var budget = RowBudget()
         var rows: [Row] = []

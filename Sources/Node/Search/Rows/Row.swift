@@ -8,7 +8,7 @@ public enum Value: Sendable {
     case text([UInt8])
     case list([Value])
 
-    /// As a reply has it. Like Redis, it rounds fractions to twelve digits.
+    /// The value as text in a reply. As in Redis, a fraction is rounded to twelve digits.
     public var text: [UInt8]? {
         switch self {
         case .text(let text): return text
@@ -40,7 +40,7 @@ public enum Value: Sendable {
 }
 
 public struct Row: Sendable {
-    /// Decides between rows that sort alike, so that equal data gives equal pages on every node.
+    /// The document's key. It decides between rows that sort alike, so that equal data gives equal pages on every node.
     public let key: [UInt8]
     /// By the slots of a `QueryPlan`. Nil where the document has no value.
     public internal(set) var values: [Value?]
@@ -54,7 +54,7 @@ public struct Row: Sendable {
 }
 
 extension Row {
-    /// Fails the reader unless the row has this many values.
+    /// Decodes a row of `slotCount` values that `write(to:)` has encoded. Malformed input fails the reader.
     init(reading reader: inout ByteReader, slotCount: Int) {
         key = reader.lengthPrefixed().array
         values = (0..<slotCount).map { _ in reader.value() }
@@ -111,7 +111,7 @@ extension ByteBuffer {
         append(bytes)
     }
 
-    /// Equal values have equal bytes.
+    /// Encodes a value. Equal values get equal bytes, so the encoding can serve as the key of a group.
     mutating func append(_ value: Value?) {
         switch value {
         case nil: append(ValueTag.missing.rawValue)
@@ -132,7 +132,8 @@ extension ByteBuffer {
 }
 
 extension ByteReader {
-    /// Only reducers make lists, and these run after the rows have been sent.
+    /// Decodes a value. A list is malformed here, because only reducers make lists, and they run after the rows have
+    /// been sent between nodes.
     fileprivate mutating func value() -> Value? {
         switch ValueTag(rawValue: byte()) {
         case .missing: return nil

@@ -15,7 +15,7 @@ struct SortKey {
         }
     }
 
-    /// Neither is NaN.
+    /// Negative if the left number comes first. Neither number may be NaN.
     @inline(always)
     func compare(_ left: Double, _ right: Double) -> Int { left == right ? 0 : (left < right) == isDescending ? 1 : -1 }
 
@@ -37,7 +37,7 @@ final class Sorter {
     private var sorted: [Row] = []
     private(set) var footprintBytes = 0
 
-    /// There is at least one key.
+    /// `keys` must not be empty.
     init(keys: [SortKey], countMax: Int) {
         self.keys = keys
         self.countMax = countMax

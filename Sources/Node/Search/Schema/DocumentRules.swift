@@ -26,7 +26,8 @@ public struct DocumentRules {
         if let name = schema.scoreField { scoreSlot = try layout.slot(of: name) }
     }
 
-    /// Nil for a key that fails the filter, or lacks a value that the filter needs.
+    /// The language and the score that the key states; nil if the key fails the filter, or lacks a value that the
+    /// filter needs.
     public func traits(of key: ByteView, _ loader: some DocumentLoader) -> Traits? {
         var row = Row(key: [], values: [])
         for origin in layout.origins {
@@ -36,7 +37,7 @@ public struct DocumentRules {
                 }
             row.values.append(value)
         }
-        // A hash has only strings, and two of those would compare as text.
+        // Convert numeric fields to numbers, because a hash has only strings, and two strings would compare as text.
         for (name, slot) in layout.named {
             guard let field = layout.schema.field(named: name), layout.schema.fields[field].isNumeric else { continue }
             row.values[slot] = row.values[slot]?.number.map(Value.number)

@@ -6,7 +6,7 @@ extension Schema {
         "TEMPORARY", "NOFIELDS", "NOFREQS", "INDEXALL", "SKIPINITIALSCAN",
     ]
 
-    /// `words` follow the name of the index.
+    /// `words` are the arguments of FT.CREATE after the name of the index.
     public init(words: [[UInt8]]) throws(SearchError) {
         var reader = WordReader(words)
         while !reader.skip("SCHEMA") {
@@ -81,7 +81,7 @@ extension Field {
         }
     }
 
-    /// Returns false at the first word of the next field.
+    /// Reads one option of this field. Returns false if the next word is no option, and so begins the next field.
     private mutating func readOption(_ reader: inout WordReader) throws(SearchError) -> Bool {
         if textWeight != nil, reader.skip("WEIGHT") {
             let weight = try reader.number(for: "weight")

@@ -5,7 +5,7 @@ struct WordReader {
     private let words: [[UInt8]]
     private(set) var position = 0
 
-    /// Sums of a few such numbers cannot overflow.
+    /// The largest integer argument. It is small enough that sums of a few such numbers cannot overflow.
     static var integerMax: Int { 1 << 48 }
 
     init(_ words: some Sequence<[UInt8]>) { self.words = Array(words) }
@@ -63,7 +63,7 @@ extension SearchError {
 }
 
 extension [UInt8] {
-    /// Limited to the range of `WordReader.integerMax`.
+    /// The word as an integer, clamped to ±`WordReader.integerMax`; nil if it is not one.
     var integer: Int? {
         withView(\.canonicalInteger).map {
             Swift.max(Swift.min(Int($0), WordReader.integerMax), -WordReader.integerMax)

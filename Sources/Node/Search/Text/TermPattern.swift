@@ -51,7 +51,8 @@ enum TermPattern {
         return prefix
     }
 
-    /// For the patterns that need a scan of all terms.
+    /// Whether a glob or a fuzzy pattern matches the term. Always false for `exact` and `inflections`, which are looked
+    /// up instead of compared.
     func matches(_ term: ByteView) -> Bool {
         switch self {
         case .exact, .inflections: false
@@ -63,7 +64,7 @@ enum TermPattern {
         }
     }
 
-    /// After a mismatch only the latest star has to take more text.
+    /// Glob matching without recursion: after a mismatch, only the latest star has to take more text.
     private static func matches(_ elements: [GlobElement], _ term: ByteView) -> Bool {
         var element = 0
         var offset = 0
@@ -94,7 +95,8 @@ enum TermPattern {
         return characters
     }
 
-    /// The bytes of one character in one number, which is enough to compare characters. Moves past it.
+    /// The UTF-8 bytes of the character at `offset`, packed into one number, which is enough to compare characters.
+    /// Advances `offset` past the character.
     private static func character(in text: ByteView, at offset: inout Int) -> UInt32 {
         var character: UInt32 = 0
         repeat {

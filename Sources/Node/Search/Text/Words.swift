@@ -79,7 +79,7 @@ struct StopWords: Sendable {
     func contains(_ word: [UInt8]) -> Bool { word.count <= bytesMax && words.contains(word) }
 }
 
-/// Serves one thread.
+/// Reduces words to their stems. An instance must be used by only one thread.
 public final class Stemmer {
     private let language: String
     /// Created for the first word, because many indexes have no text.

@@ -1,4 +1,5 @@
-/// Atlas' atlas.AtlasDB, on strong keyspaces. Its commands refuse other keys, which have no versions.
+/// The service atlas.AtlasDB of Atlas, an earlier system whose clients a2 serves. It runs on strong keyspaces, and
+/// refuses other keys, which have no versions.
 import A2Base
 import A2RESP
 
@@ -28,7 +29,8 @@ enum AtlasService {
         ])
 
     private static let scanLimitDefault: Int64 = 100
-    /// Each page is one linearizable read, and is sent before the next one is read.
+    /// The most keys in one page of a Scan. Each page is one linearizable read, and is sent before the next one is
+    /// read.
     private static let scanPageKeysMax: Int64 = 100
     private static let operationsMax = 10_000
 
@@ -36,7 +38,7 @@ enum AtlasService {
     private struct Outcome {
         var value: [UInt8]?
         var version: Int64 = 0
-        /// A failed condition is a result, not a failed call.
+        /// The error of a failed condition. It is reported in the response, and does not fail the call.
         var error: String?
 
         init(error: String) { self.error = error }
@@ -56,7 +58,8 @@ enum AtlasService {
         }
     }
 
-    /// Atlas' version 0 means that there is no condition.
+    /// The IFVER arguments for the expected version in this field. Empty for version 0, which in Atlas means that there
+    /// is no condition.
     private static func condition(field: Int, in message: ByteView) throws(CallStatus) -> [[UInt8]] {
         let version = Int64(bitPattern: try unsigned(ofField: field, in: message))
         guard version >= 0 else { throw CallStatus(.invalidArgument, "expected_version is negative") }
@@ -186,7 +189,8 @@ enum AtlasService {
             return Array(repeating: Outcome(error: "version mismatch: no operation was applied"), count: count)
         }
         return try reply.asArray(count: count).map { (reply) throws(CallStatus) in
-            // The other operations have been applied, so the call must not fail.
+            // Report WRONGTYPE as this operation's result. The batch's other operations have been applied, so the call
+            // must not fail.
             guard case .error(let text) = reply, text.starts(with: "WRONGTYPE".utf8) else { return try Outcome(reply) }
             return Outcome(error: String(decoding: text, as: UTF8.self))
         }

@@ -1,4 +1,4 @@
-/// a2db's counter.v1.CounterService.
+/// The service counter.v1.CounterService of a2db, an earlier system whose clients a2 serves.
 import A2Base
 import A2RESP
 

@@ -21,7 +21,7 @@ enum HealthService {
                 enumeration: ("ServingStatus", ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"])),
         ])
 
-    /// The empty name means the whole server.
+    /// Whether the request names a service of this server, or has the empty name, which means the whole server.
     private static func namesService(_ request: ByteView) throws(CallStatus) -> Bool {
         let name = try bytes(ofField: 1, in: request).string
         return name.isEmpty || ProtoFile.all.contains { $0.serviceName == name }

@@ -1,4 +1,5 @@
-/// a3.store's kv.KeyValue, without the methods between its own nodes.
+/// The service kv.KeyValue of a3.store, an earlier system whose clients a2 serves. The methods between that system's
+/// own nodes are left out.
 import A2Base
 import A2RESP
 

@@ -33,7 +33,7 @@ public enum RedisService {
         }
     }
 
-    /// Calls use RESP2.
+    /// Encodes a reply as the fields of an ExecuteResponse. Calls use RESP2, so the types of RESP3 do not occur.
     private static func append(_ reply: ReplyValue, to message: inout ByteBuffer) {
         switch reply {
         case .bulk(let bytes): message.append(field: 1, bytes: bytes)

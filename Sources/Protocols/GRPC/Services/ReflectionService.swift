@@ -34,7 +34,7 @@ enum ReflectionService {
             ])
     }
 
-    /// Made once, because anyone may ask.
+    /// The encoded descriptor of each file. They are built once, because clients may request them without a password.
     private static let descriptors = ProtoFile.all.map { file in
         var descriptor = ByteBuffer()
         file.appendDescriptor(to: &descriptor)

@@ -17,7 +17,8 @@ import A2Base
 public struct FormatLevel: Comparable, Sendable, CustomStringConvertible {
     public let rawValue: UInt8
 
-    /// Far enough below the limit of a byte that the versions derived from a level fit too.
+    /// The highest possible level. It is far enough below 255 that the version numbers derived from a level also fit
+    /// into a byte.
     public static let rawValueMax: UInt8 = 200
 
     public init?(rawValue: some BinaryInteger) {
@@ -92,7 +93,7 @@ public struct MemberFormats: Equatable, Sendable {
 }
 
 extension Sequence<MemberEntry> {
-    /// Departed members count too, so that the level never falls.
+    /// The cluster's level: the highest that any row writes. Departed members count too, so that the level never falls.
     public var formatLevel: FormatLevel { reduce(.base) { Swift.max($0, $1.formats.written) } }
 }
 

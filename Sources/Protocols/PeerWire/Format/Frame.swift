@@ -133,7 +133,7 @@ public enum FrameCodec {
         buffer.commit(upTo: out)
     }
 
-    /// Where the checksummed part of the frame at the front of `bytes` ends, and where the frame does.
+    /// The offsets at which the checksummed part of the first frame in `bytes` ends, and at which the whole frame ends.
     @inline(__always)
     private static func lengths(of bytes: ByteView, upTo level: FormatLevel = .newest) throws(Failure) -> (
         checked: Int, whole: Int
@@ -151,7 +151,7 @@ public enum FrameCodec {
         return (checked, checked + Int(recordBytes))
     }
 
-    /// The partition of the frame at the front of `bytes` and its whole length, without checking it.
+    /// The partition and the whole length of the first frame in `bytes`. The checksum is not verified.
     @inline(__always)
     public static func place(of bytes: ByteView) throws(Failure) -> (partition: Int, byteCount: Int) {
         let byteCount = try lengths(of: bytes).whole
@@ -161,7 +161,7 @@ public enum FrameCodec {
         return (partition, byteCount)
     }
 
-    /// The partition of a frame that this node wrote. Its records may be missing.
+    /// The partition of a frame that this node wrote. Only the header is read, so `bytes` need not include the records.
     public static func partition(ofOwn bytes: ByteView) -> Int {
         var reader = ByteReader(bytes.dropFirst(prefixBytes + 1))
         return reader.partitionNumber()
@@ -184,7 +184,8 @@ public enum FrameCodec {
         return (partition, ByteView(start: bytes.start + offset, count: checked &- offset), whole)
     }
 
-    /// The start of a large frame that has not arrived whole, without checking it.
+    /// The partition, the stamp and the records so far of a large frame that has not arrived whole. The checksum is not
+    /// verified. Nil if the frame is not large, or its header is incomplete or invalid.
     public static func peekLarge(_ bytes: ByteView) -> (partition: Int, stamp: Stamp, records: ByteView)? {
         guard bytes.count >= stampOffset + 8, bytes[prefixBytes] & flagLarge != 0 else { return nil }
         let headerBytes = prefixBytes + Int(bytes.word32(at: 0).littleEndian & 0xFF_FFFF)
@@ -200,7 +201,7 @@ public enum FrameCodec {
         return Stamp(rawValue: bytes.word64(at: stampOffset).littleEndian).replica
     }
 
-    /// Counts consecutive frames by their lengths. An incomplete last one counts.
+    /// Counts the consecutive frames in `bytes` by their lengths, including an incomplete one at the end.
     public static func count(_ bytes: ByteView) -> Int {
         var count = 0
         var rest = bytes
@@ -274,7 +275,8 @@ public enum FrameCodec {
 }
 
 extension ByteBuffer {
-    /// The encoding in frames and log entries. It has room for one partition per hash slot.
+    /// Appends a partition number as frames and log entries encode it. Its two bytes would allow one partition per hash
+    /// slot.
     @inline(__always)
     public mutating func append(partition: Int) { append(littleEndian: UInt16(truncatingIfNeeded: partition)) }
 }

@@ -15,7 +15,7 @@ public struct Backoff: Equatable, Sendable {
         boundMilliseconds = millisecondsMin
     }
 
-    /// The delay after one more failure.
+    /// Records a failed attempt: returns the milliseconds to wait before the next one, and doubles the bound.
     public mutating func failed(_ random: inout SeededRandom) -> Int64 {
         let delay = 1 + Int64(random.below(Int(boundMilliseconds)))
         boundMilliseconds = min(boundMilliseconds * 2, millisecondsMax)
@@ -28,7 +28,7 @@ public struct Backoff: Equatable, Sendable {
         return failed(&random)
     }
 
-    /// Call after a completed handshake, not on connect: a peer that accepts and then drops the connection would
-    /// otherwise be redialled without a pause.
+    /// Resets the delay to its minimum. Call after a completed handshake, not on connect: a peer that accepts and then
+    /// drops the connection would otherwise be redialled without a pause.
     public mutating func succeeded() { boundMilliseconds = millisecondsMin }
 }

@@ -22,7 +22,7 @@ public struct Fitness: Equatable, Sendable {
     }
 
     public var impairment: Impairment
-    /// The largest lag behind a peer that the node hears.
+    /// The node's largest replication lag behind any peer that it currently hears.
     public var lagMilliseconds: Int64
 
     public static let best = Fitness(.none)
@@ -33,7 +33,8 @@ public struct Fitness: Equatable, Sendable {
         self.lagMilliseconds = lagMilliseconds
     }
 
-    /// A lag distinguishes only nodes that have no impairment.
+    /// Whether this fitness has the lesser impairment. If neither has one, it is better if its lag is within `limit`
+    /// and that of `other` is not.
     public func isBetter(than other: Fitness, lagMillisecondsMax limit: Int64) -> Bool {
         if impairment != other.impairment { return impairment < other.impairment }
         return impairment == .none && lagMilliseconds <= limit && other.lagMilliseconds > limit
@@ -45,7 +46,7 @@ public struct FitnessReport: Equatable, Sendable {
     /// The receiver's fitness, as the sender last received it. A node steps back only for a peer that has echoed its
     /// impairment, so two nodes that fail at the same moment never make way for each other.
     public var echo: Fitness
-    /// The sender often has to send packets to the receiver again.
+    /// The sender's connection to the receiver often has to retransmit packets.
     public var seesLoss = false
     /// The sender has a link without loss to some member of its region.
     public var hasCleanLink = false

@@ -26,7 +26,7 @@ public struct EstablishedPeer: Equatable, Sendable {
 public enum HandshakeStep: Equatable {
     /// Send the message and continue the handshake.
     case send(LinkMessage)
-    /// The link is up; the acceptor sends its welcome first.
+    /// The link is up. On the acceptor, `send` is the welcome, which has to be sent before anything else.
     case established(EstablishedPeer, send: LinkMessage?)
     /// Close the link after sending the message. `isTheirs`: the other side refused.
     case refused(Refusal, isTheirs: Bool, send: LinkMessage?)
@@ -40,7 +40,8 @@ public enum HandshakeRole: Sendable {
 }
 
 public struct Handshake: Sendable {
-    /// A node speaks the protocols from its cluster's level to its binary's.
+    /// The range of protocol versions that this binary supports. A running node speaks those from its cluster's level
+    /// up to its binary's.
     public static let lowestProtocol = FormatLevel.base.peerProtocol
     public static let highestProtocol = FormatLevel.released.peerProtocol
 
@@ -80,12 +81,13 @@ public struct Handshake: Sendable {
         if case .start = state { role == .acceptor } else { false }
     }
 
-    /// The dialled node, once it has identified itself. A refusal from then on comes from a member.
+    /// On the dialler, the acceptor's identity while its welcome is awaited; otherwise nil. A refusal in this state
+    /// comes from a member of the cluster.
     public var dialled: PeerIdentity? {
         if case .welcomeAwaited(let identity, _, _) = state { identity } else { nil }
     }
 
-    /// The dialler, once it has named this cluster and has been sent the challenge.
+    /// On the acceptor, the dialler's identity after the challenge, while its consent is awaited; otherwise nil.
     public var challenged: PeerIdentity? {
         if case .consentAwaited(let hello, _) = state { hello.identity } else { nil }
     }

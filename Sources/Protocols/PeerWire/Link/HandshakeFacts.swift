@@ -35,7 +35,8 @@ public struct HandshakeFacts: Sendable {
         self.resumePoints = resumePoints
     }
 
-    /// Another incarnation has another backlog, so its positions do not apply.
+    /// How far this node has applied the peer's backlog; nil if that is unknown. A position is valid only for the same
+    /// incarnation, because another one has another backlog.
     public func resumePoint(of identity: PeerIdentity) -> UInt64? {
         resumePoints.first { $0.replica == identity.replica && $0.incarnation == identity.incarnation }?.position
     }
@@ -74,8 +75,9 @@ public struct HandshakeFacts: Sendable {
                 + "\(count) partitions: start it with that one, or give up their keys with A2.EXPEL \(node) FORCE")
     }
 
-    /// A node admitted only by an expelled node holds writes below the local cut that the cut never covered. If a
-    /// member has also admitted it, that member's table will list it soon.
+    /// Refuses an unknown node that has linked with an expelled one. If only that node admitted it, it holds writes
+    /// below this node's stable cut that the cut never covered. If a member has admitted it too, that member's table
+    /// will list it soon.
     private func checkCompanions(_ companions: [UInt128], of theirs: PeerIdentity) throws(Refusal) {
         if knows(theirs) { return }
         for entry in table.entries where entry.status == .expelled {
@@ -159,7 +161,8 @@ public struct HandshakeFacts: Sendable {
         }
     }
 
-    /// `other` is running, so no other process may have its node id or a copy of its data directory.
+    /// Refuses `theirs` if it has the node id of the running process `other`, or a copy of its data directory, unless
+    /// it is that same process.
     static func checkDuplicate(_ theirs: PeerIdentity, _ other: PeerIdentity) throws(Refusal) {
         let isSameNode = theirs.node == other.node
         if Incarnation.isOfOneDirectory(theirs.incarnation, other.incarnation) {

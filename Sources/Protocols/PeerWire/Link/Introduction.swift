@@ -57,7 +57,7 @@ public struct Introduction: Equatable, Sendable {
     public var nodeID: UInt8?
     /// The id that the receiver is asked to promise to the sender's name.
     public var wantedNodeID: UInt8?
-    /// For a waiting node: its configured peers, and the nodes that have dialled it.
+    /// If the sender is waiting: its configured peers, and the nodes that have dialled it.
     public var peers: [PeerAddress] = []
     public var holders: [NodeIDHolder] = []
 

@@ -15,8 +15,9 @@ public enum LinkMessage: Equatable {
     case challenge(Challenge)
     /// The dialler accepts the acceptor.
     case consent
-    /// How far the acceptor has applied the dialler's backlog; nil if unknown for this incarnation. In a spread cluster
-    /// it has the link's first holding, so that the stream is never resumed under an older filter.
+    /// `resume` is how far the acceptor has applied the dialler's backlog; nil if unknown for this incarnation. In a
+    /// spread cluster, `holding` is the acceptor's first holding on this link, so that the stream is never resumed
+    /// under an older filter.
     case welcome(resume: UInt64?, holding: Holding? = nil)
     case refuse(Refusal)
     /// In place of the handshake, between nodes that do not share a cluster.
@@ -33,26 +34,28 @@ public enum LinkMessage: Equatable {
     /// Asks for an acknowledgement as soon as the frames so far are applied. Otherwise it follows the next heartbeat.
     case acknowledgementRequest
     case relay(RelayMessage)
-    /// One message of frames or one piece; see `LinkCompression`.
+    /// A compressed `frames` or `piece` message; see `LinkCompression`.
     case compressed(ByteView)
-    /// The backlog has overrun the downstream, which must catch up to this position by other means.
+    /// The backlog has overwritten frames that the downstream had not received. The stream continues at `position`, and
+    /// the downstream must get the earlier writes by other means, such as a state transfer.
     case jumped(position: UInt64)
     case heartbeat(Heartbeat)
     /// Changes to the subscriptions of the sender's clients; on a new link, all of them.
     case interest([InterestChange])
-    /// PUBLISH: it follows every frame that was written before it.
+    /// A message of PUBLISH. It is sent after every frame that was written before it.
     case publish(channel: Topic, payload: ByteView)
-    /// Once on each link.
+    /// The sender's client address, sent on each new link.
     case entrance(Entrance)
     case quotas([QuotaMessage])
     /// Keys that the sender's clients have read, as `ReadReports` encodes them.
     case reads(ByteView)
     /// The sender's `NodeHealth`.
     case health(ByteView)
-    /// In a spread cluster it precedes a state: the sender's phase and floor of that partition. No state follows if the
-    /// sender lacks the partition.
+    /// Precedes each state in a spread cluster, with the sender's phase and floor of that partition. No state follows
+    /// if the sender lacks the partition.
     case statePhase(request: UInt64, HoldingPhase, floor: Stamp)
-    /// In a spread cluster they precede each version report, and follow each change of a serving partition's floor.
+    /// The sender's floors. In a spread cluster they precede each `versions` message, and follow each change of a
+    /// serving partition's floor.
     case floors(Floors)
 
     // From the downstream.
@@ -63,9 +66,11 @@ public enum LinkMessage: Equatable {
     case piece(of: LinkChannel, ByteView)
     /// Changes to the sender's member table; the whole table the first time.
     case members([MemberEntry])
-    /// Rows that did not fit into the next `members`, and are merged together with it.
+    /// Rows of the member table that did not fit into the `members` message that follows. The receiver merges them
+    /// together with that message.
     case firstMembers([MemberEntry])
-    /// The sender's holding. A downstream numbers them on each link from 1, and the upstream filters its stream by them.
+    /// The sender's holding. A downstream numbers its holdings on each link from 1, and the upstream filters its stream
+    /// by them.
     case holding(number: UInt64, Holding)
     /// A sign of life between the heartbeats of a large cluster.
     case alive
@@ -79,11 +84,14 @@ public enum LinkMessage: Equatable {
     case keyStates(request: UInt64, body: ByteView)
     case probe(sequence: UInt64, about: Replica)
     case probeReply(sequence: UInt64, report: PeerReport)
-    /// `awaitsDisk`: the answer may show only writes that the node would have, or know to be lost, after a crash.
+    /// Asks for the version vectors of these partitions, before commands with the consistency `quorum`. With
+    /// `awaitsDisk`, the answer must show only writes that the answering node would still have, or know to be lost,
+    /// after a crash.
     case quorumQuestion(round: UInt64, partitions: PartitionSet, awaitsDisk: Bool = false)
     case quorumAnswer(QuorumAnswer)
     case spares(SpareMessage)
-    /// Sent on both links, at their start and whenever it changes, but only to a process that has sent `runs`.
+    /// Sent on both links with a peer, when they open and whenever the report changes, but only to a process that has
+    /// sent `runs`.
     case fitness(FitnessReport, unixMilliseconds: Int64)
 }
 
@@ -177,7 +185,8 @@ public struct HandshakeProfile: Equatable, Sendable {
     public var clusterID: ClusterID?
     /// An upper bound on the cuts in the cluster; zero for a node that has never had a peer.
     public var horizon: Stamp
-    /// The node accepted writes before all peers had reported its earlier writes.
+    /// The node accepted writes before all peers had reported its earlier writes, so its replica id may have been used
+    /// before.
     public var isUnsure = false
     /// The node has not loaded the cluster's data yet.
     public var isJoining = false
@@ -211,7 +220,7 @@ public enum RefusalCode: UInt8, Sendable, CaseIterable {
     case idTaken
     /// The member is linked with another run on the same directory, and waits for it to answer a probe.
     case probingOtherRun
-    /// The other run on the same directory has answered the probe.
+    /// The other run on the same directory has answered the probe, so the refused process is a duplicate.
     case otherRunAlive
 }
 
@@ -227,7 +236,7 @@ public struct Refusal: Error, Equatable, Sendable {
 
 /// A fence and the sender's progress. It is sent after everything in the backlog before `position`.
 public struct Heartbeat: Equatable, Sendable {
-    /// No further stamp of the sender has this tick or a lower one.
+    /// The fence: every stamp that the sender issues from now on has a higher tick than this.
     public var fenceTick: UInt64
     public var unixMilliseconds: Int64
     /// Where the sender's backlog ended at the fence.
@@ -267,8 +276,8 @@ public struct Heartbeat: Equatable, Sendable {
 }
 
 extension Heartbeat {
-    /// A copy that is only a sign of life: it has the health reports and counted replicas, but no fence and no
-    /// progress.
+    /// A copy of this heartbeat that is only a sign of life: it keeps the health reports and the counted replicas, but
+    /// has no fence and no progress.
     public var sign: Heartbeat {
         var sign = self
         sign.fenceTick = 0
@@ -307,7 +316,7 @@ public struct PeerReport: Equatable, Sendable {
     /// The detector incarnation of `replica` that the report refers to.
     public var incarnation: UInt64
     public var health: PeerHealth
-    /// The time since the reporter last heard from it directly; nil for never.
+    /// The time since the reporter last heard directly from `replica`; nil if it never has.
     public var heardMilliseconds: UInt32?
 
     public init(_ replica: Replica, incarnation: UInt64, health: PeerHealth, heardMilliseconds: UInt32?) {
@@ -319,11 +328,11 @@ public struct PeerReport: Equatable, Sendable {
 }
 
 public struct Acknowledgement: Equatable, Sendable {
-    /// Everything of the upstream's backlog before this has been applied.
+    /// The downstream has applied everything in the upstream's backlog before this position.
     public var appliedPosition: UInt64
-    /// Everything before this is durable.
+    /// The downstream has everything before this position of the upstream's backlog on its disk.
     public var durablePosition: UInt64
-    /// The wall time of the last heartbeat, for the round trip.
+    /// The `unixMilliseconds` of the last heartbeat received, echoed so that the upstream can measure the round trip.
     public var echoedUnixMilliseconds: Int64
     /// Frames applied on this link so far.
     public var frameCount: UInt64
@@ -357,7 +366,8 @@ public struct VersionsReport: Equatable, Sendable {
     public var partitions: [PartitionVersions]
     /// The sender has loaded its cluster's data, so a joiner that has all of this is complete.
     public var isComplete: Bool
-    /// The asker's holding that this answers, by its number on the link. Only partitions that both hold are listed.
+    /// The number, on this link, of the asker's holding for which the report was made. Only partitions that both nodes
+    /// hold are listed.
     public var holdingNumber: UInt64 = 0
 
     public init(applied: [AppliedFence], partitions: [PartitionVersions], isComplete: Bool = true) {
@@ -379,9 +389,10 @@ public struct PartitionVersions: Equatable, Sendable {
 
 public struct DigestRequest: Equatable, Sendable {
     public enum Level: Equatable, Sendable {
-        /// The periodic round is paced; that of A2.SYNC is not.
+        /// Asks for the digests of whole partitions. The periodic round is paced; that of A2.SYNC is not.
         case partitions(isPaced: Bool)
-        /// Divides the keys by their salted hashes. The peer lists the keys of the wanted buckets, or else sends all sums.
+        /// Divides a partition's keys into `count` buckets by their salted hashes. The peer lists the keys of the
+        /// `wanted` buckets or, if none is wanted, sends the sums of all buckets.
         case buckets(partition: Int, count: Int, salt: UInt64, wanted: [Int])
         case ranges(Ranges)
     }
@@ -408,7 +419,7 @@ public struct DigestRequest: Equatable, Sendable {
     /// Both sides exclude keys that expire before this time. The responder may have to choose a later one.
     public var expiryUnixMilliseconds: Int64
     public var level: Level
-    /// The peer waits until it has these writes of the partition.
+    /// The responder delays its answer until it has these writes of the partition.
     public var versions = VersionVector()
 
     public init(request: UInt64, expiryUnixMilliseconds: Int64, level: Level) {

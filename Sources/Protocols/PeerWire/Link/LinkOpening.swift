@@ -29,7 +29,8 @@ public struct LinkPlace: Equatable, Sendable {
         self.socket = socket
     }
 
-    /// Behind NAT only the names match; under an alias only the sockets do.
+    /// Whether both describe the same endpoint. One match suffices: behind NAT only the names are equal, and under a
+    /// DNS alias only the sockets.
     func isThat(of other: LinkPlace) -> Bool { name == other.name || !socket.isEmpty && socket == other.socket }
 }
 
@@ -67,7 +68,7 @@ public struct LinkOpening: Sendable {
     private let role: HandshakeRole
     private var key: [UInt8]
     private let trust: LinkTrust
-    /// Known once the link has opened.
+    /// The credentials that the other end has proved. Valid once the link has opened.
     public private(set) var credentials = LinkCredentials()
     public var demandsEncryption = false
     /// The TLS channel binding, set before the first message is received; empty without TLS.
@@ -183,7 +184,8 @@ public struct LinkOpening: Sendable {
             credentials.nodeKey = theirs
         }
         switch (trust.verdict(on: credentials), role) {
-        // The handshake tells a removed node of its removal, so that it stops accepting writes.
+        // An acceptor lets a revoked key pass here, so that the handshake can tell the removed node of its removal, and
+        // that node stops accepting writes.
         case (.admitted, _), (.revoked, .acceptor): return
         case (.revoked, .dialler): throw Refusal(.secretWrong, "the key of the accepting node was revoked")
         case (.unknown, _): break
@@ -203,9 +205,11 @@ public struct LinkOpening: Sendable {
     }
 
     private func seal(_ places: [LinkPlace], _ diallers: UInt128, _ acceptors: UInt128) -> LinkSeal? {
-        // Both ends decide alike: their proofs match only if their bindings are equal.
+        // A TLS link needs no seal. Both ends decide this alike, because their proofs match only if their bindings are
+        // equal.
         guard binding.isEmpty else { return nil }
-        // Prefer a key from the node keys: the peer secret may be known to a removed node, or differ after a rotation.
+        // Prefer the shared secret of the two nodes' key pairs: the peer secret may be known to a removed node, or
+        // differ after a rotation.
         let key = credentials.nodeKey.flatMap { trust.ownKey?.sharedSecret(with: $0) } ?? key
         func sealKey(_ purpose: String) -> [UInt8] {
             Self.code(of: transcript(for: purpose, places: places, diallers: diallers, acceptors: acceptors), key: key)

@@ -3,10 +3,10 @@ import A2Base
 
 /// The public keys of a cluster's nodes. Entries are only added, so two lists merge by union, and a revocation is final.
 public struct NodeKeyList: Equatable, Sendable {
-    /// By "key:KEY" and "revoked:KEY", the name of the node.
+    /// Maps "key:KEY" and "revoked:KEY", where KEY is a public key, to the name of its node.
     public private(set) var entries: [String: String]
 
-    /// Ignores other entries.
+    /// Keeps only the entries that begin with "key:" or "revoked:".
     public init(entries: [String: String] = [:]) {
         self.entries = entries.filter { $0.key.hasPrefix("key:") || $0.key.hasPrefix("revoked:") }
     }
@@ -32,7 +32,7 @@ public struct NodeKeyList: Equatable, Sendable {
             .compactMap { PublicKey(text: String($0.dropFirst("key:".count))) }.filter(isValid)
     }
 
-    /// Revokes the other keys of that name, which belong to a machine that was replaced.
+    /// Adds a node's key, and revokes the other keys of that name, which belong to a machine that was replaced.
     public mutating func add(_ key: PublicKey, name: String) {
         for other in validKeys(of: name) where other != key { entries["revoked:" + other.text] = name }
         entries["key:" + key.text] = name
@@ -47,7 +47,7 @@ public struct NodeKeyList: Equatable, Sendable {
 
 /// The credentials that the other end of a link has proved.
 public struct LinkCredentials: Equatable, Sendable {
-    /// The key of the peer secret that it knows.
+    /// The entry of `LinkTrust.secretKeys` that the other end has proved to know; nil if none.
     public var secretKey: [UInt8]?
     public var nodeKey: PublicKey?
 
@@ -63,7 +63,7 @@ public struct LinkTrust: Equatable, Sendable {
     public var secretKeys: [[UInt8]]
     public var ownKey: KeyPair?
     public var nodeKeys = NodeKeyList()
-    /// The secret alone admits no node.
+    /// If true, knowing the peer secret is not enough: a peer also needs a valid node key.
     public var demandsInvitation = false
 
     public init(secretKeys: [[UInt8]] = []) { self.secretKeys = secretKeys.filter { !$0.isEmpty } }

@@ -203,7 +203,8 @@ extension ByteReader {
         return byte <= 1 ? byte == 1 : nil
     }
 
-    /// The count is bounded by the remaining bytes, and the array grows only as elements are read.
+    /// Reads a count and that many elements; nil on failure. A forged count cannot allocate much, because it is bounded
+    /// by the remaining bytes, and the array grows only as elements are read.
     mutating func list<Element>(
         atMost countMax: Int = Replica.countMax, _ element: (inout ByteReader) -> Element?
     ) -> [Element]? {
@@ -217,7 +218,7 @@ extension ByteReader {
         return isValid ? elements : nil
     }
 
-    /// The text must be printable, because it is logged.
+    /// Reads a text; nil if it is too long, is not UTF-8, or has control characters, which must not reach the log.
     fileprivate mutating func text(bytesMax: Int) -> String? {
         let bytes = lengthPrefixed()
         guard isValid, bytes.count <= bytesMax, bytes.raw.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else { return nil }
@@ -388,7 +389,8 @@ extension ByteReader {
         return entry
     }
 
-    /// Ascending by replica, as `VersionVector` has them.
+    /// Reads a partition and its version vector. Nil unless the stamps are valid and ascend by replica, as in a
+    /// `VersionVector`.
     mutating func partitionVersions() -> PartitionVersions? {
         guard let partition = partition() else { return nil }
         guard let stamps = list({ $0.stamp() }) else { return nil }

@@ -59,7 +59,8 @@ extension ByteBuffer {
         return mark
     }
 
-    /// `position` is the backlog's after the last frame.
+    /// Closes a message that `beginFrames` has opened. `position` is the backlog position after its last complete
+    /// frame.
     public mutating func endFrames(_ mark: Int, position: UInt64) {
         patch(littleEndian: position, at: mark + MessageEnvelope.prefixBytes + 1)
         endMessage(mark)

@@ -5,7 +5,8 @@ public enum PeerSecret {
     public static let bytesMin = 16
     /// A secret with fewer distinct bytes is repetitive, and weaker than its length suggests.
     public static let differentBytesMin = 8
-    /// Costs a tenth of a second at startup, and as much for each guess by an attacker.
+    /// The rounds of key stretching. They cost a tenth of a second at startup, and as much for each guess by an
+    /// attacker.
     private static let rounds: UInt32 = 1 << 17
 
     /// Empty for no secret. The cluster name is the salt.

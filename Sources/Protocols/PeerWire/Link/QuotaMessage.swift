@@ -2,13 +2,13 @@
 import A2Base
 import A2CRDT
 
-/// A quota message follows every frame that its sender had written before.
+/// A message about one quota. It is delivered after every frame that its sender had written before it.
 public struct QuotaMessage: Equatable, Sendable {
     public enum Content: Equatable, Sendable {
         case offer(QuotaOffer)
         /// The sender asks for `wanted` tokens, of which a blocked client needs `needed`.
         case question(life: Int64, wanted: Int64, needed: Int64)
-        /// The sender has transferred what it could.
+        /// The reply to a `question`, after the sender has transferred as many tokens as it could.
         case answer(QuotaOffer)
     }
 
@@ -47,7 +47,8 @@ public struct QuotaMessage: Equatable, Sendable {
     }
 }
 
-/// Part of a heartbeat, so it follows all of the sender's earlier transfers and bookings.
+/// A node's statement about its shares of rate quotas. It is part of a heartbeat, so it arrives after all of the
+/// sender's earlier transfers and bookings.
 public struct ShareReport: Equatable, Sendable {
     /// The sender divides every rate among at least these nodes.
     public var nodes: [UInt8] = []

@@ -6,7 +6,8 @@ public enum RelayMessage: Equatable {
     case forward(target: Replica, number: UInt64)
     /// From the origin to a target: the stream continues with the parts from this number on.
     case begin(number: UInt64)
-    /// From the origin to a target: the next messages follow the parts before this number.
+    /// From the origin to a target: the messages after this one come, in stream order, after the parts numbered below
+    /// `number`.
     case end(number: UInt64)
     /// From the relay or the origin to a target. `position` is zero unless the part ends its message of frames.
     case part(origin: Replica, number: UInt64, position: UInt64, frames: ByteView)

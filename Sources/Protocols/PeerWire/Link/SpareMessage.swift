@@ -6,11 +6,11 @@ import A2Base
 public enum SpareMessage: Equatable, Sendable {
     /// Asks which ids the receiver owns, and that it give up the wanted ones.
     case question(number: UInt64, wanted: [Replica])
-    /// `giftMark` changes whenever the sender restarts or receives a gift.
+    /// The ids that the sender owns. `giftMark` changes whenever the sender restarts or receives a `gift`.
     case answer(number: UInt64, giftMark: UInt64, owned: [Replica])
     /// The sender needs an id now.
     case request
-    /// The sender no longer has these on its disk.
+    /// Hands these ids to the receiver. The sender has already removed them from its disk.
     case gift([Replica])
 
     init?(_ reader: inout ByteReader) {

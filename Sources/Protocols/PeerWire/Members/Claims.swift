@@ -24,7 +24,8 @@ public struct Claim: Equatable, Sendable {
 
     public var state: State { State(rawValue: counter % Self.cycle) ?? .ended }
 
-    /// Saturates, because counters also come from peers.
+    /// Moves forward in the cycle to the state `next`. The counter saturates instead of overflowing, because counters
+    /// also come from peers.
     public mutating func advance(to next: State) {
         counter += min((next.rawValue + Self.cycle - state.rawValue) % Self.cycle, .max - counter)
     }

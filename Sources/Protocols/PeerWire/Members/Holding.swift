@@ -7,7 +7,7 @@ import A2Base
 public struct Holding: Equatable, Sendable {
     private var filling = PartitionSet()
     private var serving = PartitionSet()
-    /// Without the partitions that are leaving.
+    /// The partitions in the phase `confirmed`. Those that are leaving are not included.
     public private(set) var confirmed = PartitionSet()
     private var leaving = PartitionSet()
     /// The node's write gate is open.
@@ -17,7 +17,8 @@ public struct Holding: Equatable, Sendable {
     /// See `ClockGuard.isSlow`.
     public var hasSlowClock = false
 
-    /// Every node holds this one. It has the tag {a2}, and so the users, scripts and functions.
+    /// The partition that every node holds. It contains the keys with the hash tag {a2}, and so the users, scripts and
+    /// functions.
     public static let sharedPartition = 184
     /// The holding of every node while the cluster is not spread.
     public static let everything = Holding(confirmed: .all)

@@ -32,8 +32,8 @@ extension MemberTable {
         return Self.ascending(counted)
     }
 
-    /// The replicas that the cut waits for, ascending: the transitive closure of `counted` under the announcements.
-    /// Announcements of departed replicas are ignored.
+    /// The replicas that the stable cut waits for, ascending: the transitive closure of `counted` under the
+    /// announcements. Announcements of departed replicas are ignored.
     public func countedByAny(own: Replica, counted: [Replica], announced: [CountAnnouncement]) -> [Replica] {
         var found = Self.ascending(counted + [own]).filter { !isForcedOut($0) || $0 == own }
         var isFound = [Bool](repeating: false, count: Replica.countMax)
@@ -53,9 +53,9 @@ extension MemberTable {
         return found.sorted()
     }
 
-    /// The nodes that must still acknowledge `joiner` before it becomes a member. Only once all count it will none drop
-    /// history that it needs, so that its initial state can be taken. Other joiners must acknowledge too, so that two
-    /// concurrent joiners cannot miss each other.
+    /// The nodes that must still acknowledge `joiner` before it becomes a member. Its initial state can be taken only
+    /// once all of them count it, because only then will none drop history that it needs. Other joiners must
+    /// acknowledge too, so that two concurrent joiners cannot miss each other.
     public func missingAcknowledgements(
         ofJoiner joiner: Replica, own: Replica, announced: [CountAnnouncement]
     ) -> [Replica] {
@@ -78,7 +78,7 @@ extension MemberTable {
         }
     }
 
-    /// Expelled with force, and no incarnation of it has come back since.
+    /// Whether the replica was expelled with force, and no incarnation of it has come back since.
     public func isForcedOut(_ replica: Replica) -> Bool {
         guard let entry = current(replica) else { return false }
         return entry.status == .expelled && entry.isForced

@@ -22,7 +22,7 @@ public enum MemberStatus: UInt8, Comparable, Sendable, CaseIterable {
     /// Whether the replica is gone for good under this incarnation.
     public var isGone: Bool { self >= .replaced }
 
-    /// The status as a predicate, for messages.
+    /// The status as a verb phrase such as "has left", for messages.
     public var phrase: String {
         switch self {
         case .joining: "is joining"
@@ -72,7 +72,7 @@ public struct MemberEntry: Equatable, Sendable {
     public var isForced: Bool
     /// The replica has departed, every member has all its writes, and they have all settled.
     public var isClosed: Bool
-    /// Every member knows that it is closed, so another incarnation may reuse the replica id.
+    /// Every member knows that the replica is closed (`isClosed`), so another incarnation may reuse the replica id.
     public var isFree: Bool
     /// The client port on the same host; 0 if not advertised.
     public var clientPort: UInt16
@@ -84,7 +84,7 @@ public struct MemberEntry: Equatable, Sendable {
     public var claims = Claims()
     /// The member has been dead for `replace-after`, so its partitions get substitutes.
     public var overdue = MergedFlag()
-    /// Once the member has departed, no node may join under its name.
+    /// If set, no node may join under this member's name after the member has departed.
     public var retired = MergedFlag()
 
     public init(
@@ -118,10 +118,11 @@ public struct MemberEntry: Equatable, Sendable {
     /// The node's number and, if it has one, its name, for messages.
     public var label: String { name.isEmpty ? "node \(node)" : "node \(node) (\(name))" }
 
-    /// A node without --name is known to its cluster by its peer address, which a user would take for the client address.
+    /// The name to show to users. A node without --name has its peer address as its name, which a user would mistake
+    /// for the client address, so it is shown as "node-N".
     public var shownName: String { name == address.description ? "node-\(node)" : name }
 
-    /// The node's peers and its clients reach it on the same host.
+    /// The host of the peer address, with the client port; nil if no client port is advertised.
     public var clientAddress: PeerAddress? { try? PeerAddress(host: address.host, port: Int(clientPort)) }
 
     /// Whether the row has fields that format level 1 lacks.

@@ -164,7 +164,8 @@ public struct MemberTable: Equatable, Sendable {
         }
         changed += othersOfTheNode(identity)
         var entry = MemberEntry(identity, epoch: Self.next(epoch))
-        // Until the node has stated its options, the plan treats it as the one that it replaces.
+        // The new row inherits the placement options of the node's former row, so that the plan does not change until
+        // the node states its own.
         let formers = present.filter { $0.node == identity.node }
         if let former = formers.max(by: { $0.placementVersion < $1.placementVersion }) {
             entry.placement = former.placement
@@ -186,7 +187,8 @@ public struct MemberTable: Equatable, Sendable {
         return changed
     }
 
-    /// Merges a later version of the selected rows. Returns whether any changed.
+    /// Applies `raise` to copies of the rows that `isMeant` selects, and merges the copies into the table, so a field
+    /// can only rise. Returns whether any row changed.
     @discardableResult
     public mutating func raise(where isMeant: (MemberEntry) -> Bool, _ raise: (inout MemberEntry) -> Void) -> Bool {
         var rows = entries.filter(isMeant)
@@ -202,13 +204,15 @@ public struct MemberTable: Equatable, Sendable {
         return merge([entry])
     }
 
-    /// The replica leaves, or its node continues under another. `cut` is its last stamp, or zero if all are valid.
+    /// Marks the replica as `left`, because its node leaves or continues under another replica id. `cut` is its last
+    /// stamp, or zero if all its stamps are valid. Returns whether the table changed.
     @discardableResult
     public mutating func leave(_ replica: Replica, cut: Stamp = .zero) -> Bool {
         end(replica, .left, cut: cut, isForced: false)
     }
 
-    /// `cut` is the replica's highest stamp that any member holds, as determined by the proposer.
+    /// Marks the replica as `expelled`. `cut` is its highest stamp that any member holds, as determined by the node
+    /// that proposes the expel. Returns whether the table changed.
     @discardableResult
     public mutating func expel(_ replica: Replica, cut: Stamp, isForced: Bool) -> Bool {
         end(replica, .expelled, cut: cut, isForced: isForced)
@@ -264,14 +268,14 @@ public struct MemberTable: Equatable, Sendable {
     /// Whether another incarnation may reuse the replica id.
     public func isFree(_ replica: Replica) -> Bool { current(replica)?.isFree == true }
 
-    /// Saturates, because epochs also come from peers.
+    /// The next epoch or version. It saturates instead of overflowing, because these numbers also come from peers.
     static func next(_ epoch: UInt64) -> UInt64 { epoch == .max ? epoch : epoch + 1 }
 }
 
 extension MemberTable.Name {
     fileprivate var currentEntry: MemberEntry { rows[current].entry }
 
-    /// Whether anything changed.
+    /// Merges the row of one incarnation into this replica's rows. Returns whether anything changed.
     fileprivate mutating func put(_ other: MemberEntry, _ version: UInt64) -> Bool {
         var place = rows.firstIndex { $0.entry.incarnation >= other.incarnation } ?? rows.count
         if place < rows.count, rows[place].entry.incarnation == other.incarnation {

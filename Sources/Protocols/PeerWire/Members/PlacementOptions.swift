@@ -2,7 +2,8 @@
 import A2Base
 
 public struct PlacementOptions: Equatable, Sendable {
-    /// The holders of each partition in the node's region. Nil leaves it to the region's other nodes.
+    /// The number of holders of each partition in the node's region. Nil leaves that number to the region's other
+    /// nodes.
     public var copies: UInt8?
     /// The failure domain; empty for none.
     public var zone: String

@@ -8,7 +8,8 @@ import A2Base
 public struct DirectoryRun: Equatable, Sendable {
     /// Random, and not zero.
     public var id: UInt64
-    /// The run continues everything that the node did up to this tick of its clock.
+    /// The end of the clock lease that the run found at its start. The run continues everything that the node did up to
+    /// this tick.
     public var baseTick: UInt64
 
     public static let keptCountMax = 8
@@ -22,7 +23,8 @@ public struct DirectoryRun: Equatable, Sendable {
 /// A member's record of the runs on another node's data directory.
 public struct RunHistory: Equatable, Sendable {
     public var incarnation: UInt128
-    /// The last run that has sent a fence, after its predecessors. Empty before the first fence.
+    /// The runs of that directory, oldest first. The last is the latest run that has sent a fence. Empty before the
+    /// first fence.
     public var runs: [DirectoryRun] = []
     /// The latest fence of the last run in `runs`.
     public var fenceTick: UInt64 = 0
@@ -39,11 +41,12 @@ public struct RunHistory: Equatable, Sendable {
         guard let shared = others.lastIndex(where: { other in runs.contains { $0.id == other.id } }),
             let place = runs.lastIndex(where: { $0.id == others[shared].id })
         else {
-            // The lists are short, so the last shared run may have dropped out of either.
+            // No run is in both lists. The lists are short, so the last shared run may have dropped out of either, and
+            // the ticks have to decide.
             guard fenceTick > first.baseTick else { return nil }
             return (others.last { $0.baseTick <= oldest.baseTick } ?? first).baseTick
         }
-        // The shared run is still alive, although a clone has taken its place.
+        // If `others` ends with the shared run, that run is still alive, although a clone has taken its place.
         guard shared + 1 < others.count else { return runs[min(place + 1, runs.count - 1)].baseTick }
         let base = others[shared + 1].baseTick
         return place + 1 < runs.count || fenceTick > base ? base : nil
@@ -57,12 +60,14 @@ public struct RunHistory: Equatable, Sendable {
     }
 }
 
-/// A process describes its run before its challenge or its consent, and on every link when its standing changes.
+/// A process' description of its run. It is sent before the challenge or the consent of a handshake, and on every link
+/// when the standing changes.
 public struct RunStatement: Equatable, Sendable {
     public enum Standing: UInt8, Sendable, CaseIterable {
         /// The process has accepted no write and sent no fence yet.
         case starting
-        /// As `starting`, on a directory that may lack later writes. It collects them from all members.
+        /// Like `starting`, but the directory is a copy that may lack later writes of its node. The process collects
+        /// them from all members.
         case copy
         case running
         /// Another process has taken this one's place, so it links with no member.
@@ -74,10 +79,10 @@ public struct RunStatement: Equatable, Sendable {
     }
 
     public var standing: Standing
-    /// The sender's run, after its predecessors. Never empty.
+    /// The runs of the sender's directory, oldest first, ending with the sender's own. Never empty.
     public var runs: [DirectoryRun]
-    /// The sender's records of other nodes' runs, sent only in a handshake. Each has only its last run, except the
-    /// receiver's.
+    /// The sender's records of other nodes' runs, sent only in a handshake. The record of the receiver lists all its
+    /// runs, and the others only their last.
     public var records: [RunHistory]
 
     public init(_ standing: Standing, runs: [DirectoryRun], records: [RunHistory] = []) {
@@ -114,14 +119,15 @@ public struct KeptRuns: Equatable, Sendable {
         public init(hasAllVotes: Bool) { self.hasAllVotes = hasAllVotes }
     }
 
-    /// This process' run, after its predecessors.
+    /// The runs of this directory, oldest first, ending with that of this process.
     public var runs: [DirectoryRun] = []
     public var records: [RunHistory] = []
     public var copy: Copy?
 
     public init() {}
 
-    /// Bytes that cannot be read count as none, because a missing run or record never excludes a process.
+    /// Decodes the runs. Unreadable bytes yield no runs and no records, which is safe, because a missing run or record
+    /// never excludes a process.
     public init(_ bytes: [UInt8]) {
         bytes.withView { view in
             var reader = ByteReader(view)

@@ -13,7 +13,7 @@ struct CommandBatch {
         fileprivate let count: Int
         /// The offset in the input after the command.
         let end: Int
-        /// No MULTI is open after it.
+        /// Whether no MULTI is open after this command, so that a batch may end here.
         let isBoundary: Bool
         /// Set for a command that KeyDB has wrapped.
         let replay: Replay?
@@ -33,10 +33,11 @@ struct CommandBatch {
     /// These constants limit how long a batch keeps readers waiting.
     static let commandsMax = 512
     private static let bytesMax = 256 << 10
-    /// The offsets of arguments have 32 bits.
+    /// The largest transaction. It is limited because the offsets of arguments have 32 bits.
     static let transactionBytesMax = 1 << 30
 
-    /// Returns false if the input is damaged before the first boundary. Without entries, it needs more input.
+    /// Parses the next commands into `entries`. Returns false if the input is damaged before the first boundary. If it
+    /// returns true with no entries, more input is needed.
     mutating func parse(_ input: ByteView) -> Bool {
         entries.removeAll(keepingCapacity: true)
         ranges.removeAll(keepingCapacity: ranges.capacity < 1 << 16)
@@ -66,7 +67,8 @@ struct CommandBatch {
         return true
     }
 
-    /// Replaces the ranges of an RREPLAY by those of its command.
+    /// If the command whose arguments begin at `first` is an RREPLAY, replaces its ranges by those of the wrapped
+    /// command, and returns its database and time. Otherwise returns nil.
     private mutating func unwrap(from first: Int, _ input: ByteView) throws(Stop) -> Replay? {
         func word(_ index: Int) -> ByteView {
             input.slice(Int(ranges[first + index].offset), ranges[first + index].count)
@@ -116,7 +118,8 @@ struct CommandBatch {
         return number
     }
 
-    /// `input` must begin with the bytes that were parsed. Stops when `body` returns false.
+    /// Visits the first `count` commands, and stops when `body` returns false. `input` must begin with the bytes that
+    /// were parsed.
     func forEach(in input: ByteView, count: Int, _ body: (Entry, Arguments) -> Bool) {
         invariant(
             count == 0 || entries[count - 1].end <= input.count,

@@ -64,7 +64,7 @@ final class DumpLoader {
     private final class Queue: Sendable {
         struct State {
             var groups: [(partition: Int, bytes: [UInt8])] = []
-            /// Queued or being stored.
+            /// The number of groups that are queued or being stored.
             var unfinishedCount = 0
             var isClosed = false
             var failure: FollowFailure?
@@ -72,7 +72,7 @@ final class DumpLoader {
 
         let state = Guarded(State())
 
-        /// False if there was no group.
+        /// Stores one queued group. Returns false if none is queued, or an earlier group has failed.
         func storeNext(with writer: ShardWriter) -> Bool {
             guard let group = state.withLock({ $0.failure == nil ? $0.groups.popLast() : nil }) else { return false }
             var failure: FollowFailure?
@@ -100,7 +100,8 @@ final class DumpLoader {
     private static let queuedCountMax = Slots.partitionCount
     /// More threads would only wait for the thread that reads the dump.
     private static let threadsMax = 8
-    /// A smaller dump is stored before a thread would be of use.
+    /// One thread is used for each this many bytes of the dump. A smaller dump would be stored before a further thread
+    /// was of use.
     private static let bytesPerThreadMin = 64 << 10
 
     /// `writer` belongs to the calling thread.
@@ -120,7 +121,7 @@ final class DumpLoader {
         }
     }
 
-    /// No key is stored after this has returned.
+    /// Stops the helper threads, and waits for them. They store no key after this has returned.
     func close() {
         queue.state.withLock { $0.isClosed = true }
         for helper in exchange(&helpers, with: []) { helper.join() }

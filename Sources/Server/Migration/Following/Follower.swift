@@ -35,7 +35,8 @@ enum FollowFailure: Error, CustomStringConvertible {
 }
 
 public enum Follower {
-    /// Lua runs on a shard's thread when the source loads a function.
+    /// The stack size of a shard's thread. It is large because Lua runs on that thread when the source loads a
+    /// function.
     private static let stackBytes = 16 << 20
 
     public static func start(_ host: MigrationHost, wakeUp: WakeUp) throws(SystemError) {
@@ -57,7 +58,7 @@ public enum Follower {
                     wakeUp.wait(timeoutMilliseconds: -1)
                     continue
                 }
-                // A node learns its id when it joins.
+                // Wait before comparing the node id, because a node learns its id only when it joins.
                 awaitGate(host)
                 if order.node == host.node.id { follow(FollowRun(host, order, login), wakeUp) }
                 finished = order
@@ -118,7 +119,7 @@ public enum Follower {
         }
         run.awaitMembers()
         while run.isActive {
-            // The password may be changed while the links are up.
+            // Save the login in each round, because the password may be changed while the links are up.
             run.login.save(for: run.order)
             wakeUp.wait(timeoutMilliseconds: 500)
             wakeUp.clear()
@@ -155,7 +156,7 @@ final class FollowRun: Sendable {
 
     var isCancelled: Bool { cancelled.load(ordering: .relaxed) }
 
-    /// No write begins after this call.
+    /// Ends the run. None of its threads begins a write after this call.
     func cancel() {
         cancelled.store(true, ordering: .relaxed)
         hasStopped.store(true, ordering: .relaxed)
@@ -163,7 +164,8 @@ final class FollowRun: Sendable {
 
     var isActive: Bool { host.node.cluster.source.isCurrent(order) && !hasStopped.load(ordering: .relaxed) }
 
-    /// Every write that a client of any member made before the order has arrived here.
+    /// Whether the follower is the cluster's only writer: every write that a client of any member made before the order
+    /// has arrived here. See `awaitMembers`.
     var isOnlyWriter: Bool { haveMembersSettled.load(ordering: .acquiring) }
 
     func publish(_ change: (inout SourceReport) -> Void) { host.node.cluster.source.update(order, change) }
@@ -176,9 +178,9 @@ final class FollowRun: Sendable {
         )
     }
 
-    /// Waits until this node is the only writer. Once the stable cut has passed the order, every member rejects writes.
-    /// Once the cut has also passed the time of that first wait's end, their last writes are here, so a full transfer
-    /// removes them.
+    /// Waits until this node is the only writer, in two rounds. Once the stable cut has passed the order, every member
+    /// rejects writes. Once the cut has also passed the time at which the first round ended, the members' last writes
+    /// are here, so a full transfer removes them.
     func awaitMembers() {
         let client = host.client(replaysPrimary: false)
         for _ in 0..<2 {
@@ -195,7 +197,8 @@ final class FollowRun: Sendable {
         haveMembersSettled.store(isActive, ordering: .releasing)
     }
 
-    /// Runs `body` until it returns or the run ends.
+    /// Runs `body` again after each link failure, with a pause, until it returns or the run ends. A `stop` failure
+    /// stops the whole run.
     func retry(shard: Int, _ body: () throws(FollowFailure) -> Void) {
         var pauseMilliseconds = Int64(50)
         var logged = ""
@@ -225,7 +228,7 @@ final class FollowRun: Sendable {
 
     // MARK: Catching up
 
-    /// The point at which a shard's writes so far have been applied.
+    /// The point that the follower has to reach in order to have all writes that a shard has made so far.
     enum Goal {
         case stream(StreamPosition?)
         case scanRound(Int64)

@@ -34,7 +34,8 @@ struct NotificationProof {
     private let shard: SourceShard
     private let connection: Connection
 
-    /// A command, which is also the name of its event, and the arguments after its key.
+    /// The test writes. Each is a command, which is also the name of its event, followed by the arguments after its
+    /// key.
     private static let writes = [
         ["set", "1"], ["rpush", "1"], ["sadd", "1"], ["hset", "f", "1"], ["zadd", "1", "m"], ["xadd", "*", "f", "1"],
         ["json.set", "$", "1"],
@@ -74,12 +75,12 @@ struct NotificationProof {
             expected.append(write[0])
         }
         try requireSuccess(try send([["SET", key, "1", "PX", "1"]]))
-        // The server removes an expired key when it is read.
+        // Read the key until it is gone, which makes the server remove it and send the event of its expiry.
         for _ in 0..<Self.expiryRoundsMax {
             if try send([["EXISTS", key]])[0].integer != 1 { break }
             MigrationHost.sleep(milliseconds: 1)
         }
-        // The reply follows the notifications of all earlier writes.
+        // The reply to PING arrives after the notifications of all earlier writes.
         _ = try FollowFailure.linking { try subscription.reply(to: .init(words: "PING")) }
         let events = subscription.takePushes().compactMap(KeyspaceEvent.init).filter { $0.key == Array(key.utf8) }
         let missing = expected.filter { name in !events.contains { $0.name == Array(name.utf8) } }

@@ -13,7 +13,8 @@ import A2RESPClient
 final class PrimaryLink {
     enum Answer {
         case fullTransfer(StreamPosition)
-        /// With the id under which the stream continues, which is new after a failover.
+        /// The primary continues its stream. The position has the stream's replication id, which is new after a
+        /// failover.
         case resumption(StreamPosition)
         /// The server does not let this client be a replica.
         case refusal(String)
@@ -22,7 +23,7 @@ final class PrimaryLink {
     /// How the end of a dump is recognized.
     enum DumpEnd {
         case after(bytes: Int)
-        /// Random bytes that the dump's header has announced.
+        /// The dump ends with these random bytes, which its header has announced.
         case mark([UInt8])
     }
 
@@ -35,9 +36,9 @@ final class PrimaryLink {
     private var overflowStart = 0
     private var arrived = ByteBuffer(capacity: 64 << 10)
     private var lastAcknowledgementMilliseconds = Int64.min / 2
-    /// Reported only when all input before it has been used.
+    /// The link's failure. It is thrown only when all input that arrived before it has been used.
     private var failure: FollowFailure?
-    /// Zero until the dump has been loaded.
+    /// The replication offset that is acknowledged to the primary; zero until the dump has been loaded.
     var appliedOffset: Int64 = 0
 
     /// Redis' default for repl-timeout. A primary sends a PING every ten seconds.
@@ -60,9 +61,9 @@ final class PrimaryLink {
     var endpoint: Endpoint { connection.endpoint }
 
     func synchronize(from position: StreamPosition?) throws(FollowFailure) -> Answer {
-        // Sentinel connects to the port that a replica announces. After the switch it would take this node for a stray
-        // replica and close its clients, so the port is 0.
-        // Without a version, Valkey sends a format that cannot hold the deadlines of fields. Errors do not matter.
+        // Announce the port 0, because Sentinel connects to the port that a replica announces: after the switch it
+        // would take this node for a stray replica and close its clients. Announce a version, because otherwise Valkey
+        // sends a format that cannot hold the deadlines of fields. Error replies are ignored.
         for option in ["listening-port 0", "capa eof capa psync2", "version 9.1.0"] {
             let words = "REPLCONF \(option)".split(separator: " ").map { Array($0.utf8) }
             _ = try FollowFailure.linking { try connection.call(words) }
@@ -87,7 +88,7 @@ final class PrimaryLink {
         throw .link("\(endpoint) answered PSYNC with \(line.withBytes(\.quoted))")
     }
 
-    /// A primary sends empty lines while it prepares its answer.
+    /// The next line that is not empty. A primary sends empty lines while it prepares its answer.
     private func nextLine() throws(FollowFailure) -> String {
         while true {
             guard let end = input.view.firstIndex(of: 10) else {

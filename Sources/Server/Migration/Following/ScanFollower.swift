@@ -46,7 +46,7 @@ final class ScanFollower {
         fetcher = try FollowFailure.linking { try KeyFetcher(connection) }
     }
 
-    /// Never returns normally.
+    /// Copies all keys, and then their changes. It ends only by throwing.
     func follow() throws(FollowFailure) {
         _ = try FollowFailure.linking { try subscription.reply(to: KeyspaceEvent.subscription) }
         writer.keepAlive = takeNotifications
@@ -56,7 +56,7 @@ final class ScanFollower {
         try copyAll(mayBeEmpty: false)
         while true {
             let now = try counters()
-            // The reply follows the notifications of all earlier writes.
+            // The reply to PING arrives after the notifications of all earlier writes.
             _ = try FollowFailure.linking { try subscription.reply(to: .init(words: "PING")) }
             try takeNotifications()
             guard now.evictions - earlierEvictions <= reportedEvictions else {

@@ -1,4 +1,5 @@
-/// Follows one primary as its replica: a full transfer if the position is unknown to it, then its stream of commands.
+/// Follows one primary as its replica: a full transfer if the primary cannot resume at the stored position, and then
+/// its stream of commands.
 import A2Base
 import A2Commands
 import A2Execution
@@ -19,7 +20,8 @@ final class ShardFollower {
     private var observed: [[[UInt8]]]?
     private var owesAcknowledgement = false
 
-    /// A smaller batch is followed by a short pause, because every batch locks all partitions.
+    /// A batch with fewer commands than this is followed by a short pause if no input is waiting, because every batch
+    /// locks all partitions.
     private static let fullCommandsMin = 64
     private static let observedCommandsMax = 64
 
@@ -30,7 +32,7 @@ final class ShardFollower {
         writer = ShardWriter(run: run, shard: shards[index], index: index, positions: positions)
     }
 
-    /// One connection. Never returns normally.
+    /// Follows the shard over one connection, or by scanning if it refuses PSYNC. It ends only by throwing.
     func follow() throws(FollowFailure) {
         defer { writer.keepAlive = {} }
         let endpoint = try primary()
@@ -41,7 +43,7 @@ final class ShardFollower {
         try ScanFollower(run, endpoint, writer).follow()
     }
 
-    /// Returns only if the primary refuses, with its reason.
+    /// Follows the replication stream. Returns only if the primary refuses PSYNC, with its reason.
     private func followStream(_ link: PrimaryLink) throws(FollowFailure) -> String {
         writer.keepAlive = link.keepAlive
         let answer = try link.synchronize(from: writer.position.stream)
@@ -70,7 +72,7 @@ final class ShardFollower {
         while true { try applyNextBatch(link) }
     }
 
-    /// The shard may have failed over since the last connection.
+    /// Looks up the shard's current primary, because the shard may have failed over since the last connection.
     private func primary() throws(FollowFailure) -> Endpoint {
         let current = try run.shards(or: shards.count > 1 ? shards.map(\.endpoint) : [])
         guard let same = current.first(where: { $0.slots == shard.slots }) else {
@@ -81,8 +83,8 @@ final class ShardFollower {
 
     // MARK: The dump
 
-    /// The dump is checked as it arrives and stored afterwards, so that one that is damaged or has an unsupported key
-    /// changes nothing.
+    /// Receives a dump, and replaces the shard's keys with it. The dump is checked as it arrives and stored only
+    /// afterwards, so a dump that is damaged or has an unsupported key changes nothing.
     private func load(_ link: PrimaryLink, at start: StreamPosition) throws(FollowFailure) {
         let dump = try FollowFailure.linking { try SpoolFile(in: run.host.spoolDirectory) }
         let (checked, keyCount) = try receive(dump, link)
@@ -97,7 +99,8 @@ final class ShardFollower {
         link.keepAlive()
         try writer.beginTransfer(keyCount: keyCount)
         try store(dump, link)
-        // A primary that is itself a replica passes its stream on without a new SELECT.
+        // Take the stream's database from the dump, because a primary that is itself a replica passes its stream on
+        // without a new SELECT.
         var position = start
         let database = checked.facts.first { $0.name == "repl-stream-db" }.flatMap { UInt16($0.value) }
         position.database = Int(database ?? 0)
@@ -200,7 +203,8 @@ final class ShardFollower {
         link.keepAlive()
     }
 
-    /// `wholeCount` becomes the number of commands up to the last boundary that was reached.
+    /// Applies the first `count` commands of the batch in one transaction. `wholeCount` becomes the number of commands
+    /// up to the last boundary that was reached.
     private func apply(_ count: Int, _ link: PrimaryLink, _ wholeCount: inout Int) throws(FollowFailure) {
         let bytes = batch.entries[count - 1].end
         try writer.transact { (position) throws(FollowFailure) in
@@ -232,10 +236,12 @@ final class ShardFollower {
         }
     }
 
-    /// Returns the reason why the command cannot be applied.
+    /// Applies one command of the stream. Returns the reason why it cannot be applied, or nil if it was applied or
+    /// skipped.
     private func apply(_ arguments: Arguments, _ database: inout Int, _ entry: CommandBatch.Entry) -> String? {
         let target = run.order.databases.target(of: database)
-        // Redis 8 sends these commands under their internal names. A dropped index's documents arrive as deletions.
+        // Search commands are not applied, only their names noted. Redis 8 sends them under internal names that begin
+        // with `_FT.`. A dropped index's documents arrive as deletions.
         if arguments[0].slice(0, min(arguments[0].count, 3)).equalsIgnoringCase("ft.")
             || arguments[0].slice(0, min(arguments[0].count, 4)).equalsIgnoringCase("_ft.")
         {
@@ -276,10 +282,13 @@ final class ShardFollower {
         return writer.sharesLibraries && flags.contains(.managesFunctions) && isRepeated ? nil : error
     }
 
-    /// The stream shows which keys a forwarded script has taken from or written together, also those that it computes.
+    /// Adds the commands of the stream to the `WorkloadSummary`, one transaction at a time; `isLast` ends a
+    /// transaction. The stream shows which keys a forwarded script has taken from or written together, even keys whose
+    /// names the script computes.
     private func observe(_ command: Command.Reference, _ arguments: Arguments, database: Int, isLast: Bool) {
         let isClaim = WorkloadSummary.Kind(command.pointee.claims(in: arguments)) != nil
-        // The source wraps the removal of expired keys into the transaction of the command that has found them.
+        // Leave out deletions of whole keys (`freesDisk`), because the source wraps the removal of expired keys into
+        // the transaction of the command that has found them.
         let isRelevant = !isLast && command.pointee.hasKeys && !command.pointee.flags.contains(.freesDisk)
         if isClaim || isRelevant, (observed?.count ?? 0) < Self.observedCommandsMax {
             observed = (observed ?? []) + [arguments.words]
@@ -291,7 +300,8 @@ final class ShardFollower {
         }
     }
 
-    /// An active replica of KeyDB sends no DEL when a key expires.
+    /// Deletes the command's keys that had expired by this time. An active replica of KeyDB sends no DEL when a key
+    /// expires.
     private func expireKeys(of command: Command.Reference, _ arguments: Arguments, at unixMilliseconds: Int64) {
         command.pointee.forEachKey(arguments) { index, _ in
             let name = arguments[index]
@@ -301,7 +311,8 @@ final class ShardFollower {
         }
     }
 
-    /// PFDEBUG changes an encoding, and before Redis 7.0 SCRIPT is sent for the cache of scripts.
+    /// Whether the command can be skipped, because it changes no value: PFDEBUG changes only an encoding, and before
+    /// Redis 7.0 SCRIPT is sent for the cache of scripts.
     private static func changesNoValue(_ arguments: Arguments) -> Bool {
         arguments.isWord(0, "pfdebug") || arguments.isWord(0, "script")
     }
@@ -313,7 +324,7 @@ final class ShardFollower {
     private func applyInPart(_ command: Command.Reference, _ arguments: Arguments, database: Int) -> Outcome? {
         func isMigrated(_ database: Int) -> Bool { run.order.databases.target(of: database) != nil }
         if command.pointee.flags.contains(.managesFunctions) {
-            // The cluster's other libraries must stay.
+            // Skip FUNCTION FLUSH, because the cluster's other libraries must stay.
             if arguments.isWord(1, "flush") { return Outcome() }
             let flushes = arguments.isWord(1, "restore") && arguments.isWord(arguments.count - 1, "flush")
             return flushes ? Outcome(error: "it would remove this cluster's other libraries") : nil
@@ -345,8 +356,9 @@ final class ShardFollower {
         } else if arguments.isWord(0, "publish"), arguments.count > 1,
             run.isOfMigration || arguments.isWord(1, "__sentinel__:hello")
         {
-            // In a move, each `MigrationMember` subscribes by itself.
-            // The source's Sentinels find each other on this channel, which must not reach this cluster's subscribers.
+            // Skip the message. In a move, each `MigrationMember` gets the source's messages through its own
+            // subscription. And the channel on which the source's Sentinels find each other must not reach this
+            // cluster's subscribers.
             return Outcome()
         } else if arguments.isWord(0, "flushall") {
             writer.flush(databases)

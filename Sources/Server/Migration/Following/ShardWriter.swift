@@ -49,7 +49,8 @@ final class ShardWriter {
 
     var position: SourcePositions.Shard { positions[index] }
     var isPartOfCluster: Bool { ownsSlot != nil }
-    /// Other shards, or the applications in other databases, have libraries here too.
+    /// Whether the cluster may have function libraries that are not this shard's: those of other shards, or of the
+    /// applications in other databases.
     var sharesLibraries: Bool { isPartOfCluster || !run.order.databases.isWhole }
 
     func publish(_ change: (inout ShardProgress) -> Void) { run.publish { change(&$0.shards[index]) } }
@@ -87,7 +88,8 @@ final class ShardWriter {
         visit.partition.pointee.phase.takesClients ? nil : .link("a partition is moving to this node")
     }
 
-    /// Stores the position that `body` leaves, together with its writes. Nothing is written if it throws.
+    /// Runs `body` in a transaction, and stores the shard's position, which `body` may change, together with its
+    /// writes. Nothing is written if `body` throws.
     func transact(_ body: (inout SourcePositions.Shard) throws(FollowFailure) -> Void) throws(FollowFailure) {
         try awaitTurn()
         var position = position
@@ -122,7 +124,7 @@ final class ShardWriter {
 
     // MARK: Removing keys
 
-    /// FLUSHDB and FLUSHALL, in a transaction. They reach only the shard's slots.
+    /// Deletes the keys in the shard's slots from these databases, for FLUSHDB and FLUSHALL. Call inside a transaction.
     func flush(_ databases: [Int]) {
         if databases.isEmpty { return }
         for partition in 0..<Slots.partitionCount { flush(databases, in: client.held(partition)) }
@@ -162,9 +164,9 @@ final class ShardWriter {
 
     // MARK: Full transfers
 
-    /// Removes the shard's keys in every region before a full transfer. Stops instead if the source seems to have lost
-    /// its data: it has no keys, or in a migration, where clients refill it at once, far fewer than this node.
-    /// `keyCount` is the source's; nil after a flush.
+    /// Removes the shard's keys in every region before a full transfer. It throws `stop` instead if the source seems to
+    /// have lost its data: if the source has no keys or, in a migration, where clients refill it at once, far fewer
+    /// than this node. `keyCount` is the source's number of keys; nil skips that check, as after a flush at the source.
     func beginTransfer(keyCount: Int?) throws(FollowFailure) {
         publish { $0.phase = .waiting }
         while !run.isOnlyWriter {
@@ -236,7 +238,8 @@ final class ShardWriter {
         }
     }
 
-    /// In a transaction.
+    /// Loads the source's function libraries, after deleting all others unless `sharesLibraries`. Call inside a
+    /// transaction.
     func load(_ libraries: [[UInt8]]) throws(FollowFailure) {
         if !sharesLibraries { _ = client.call(.init(words: "FUNCTION", "FLUSH")) }
         for text in libraries {
@@ -280,7 +283,7 @@ final class ShardWriter {
         try write(in: Slots.partition(of: key.name)) { Self.replace(key, $0) }
     }
 
-    /// Replaces keys of one partition, several in each frame.
+    /// Replaces keys of one partition, several in each frame. `next` supplies the keys, and returns nil after the last.
     func store(in partition: Int, next: () -> SourceKey?) throws(FollowFailure) {
         try pauseBetweenKeys()
         var pending = next()
@@ -301,7 +304,7 @@ final class ShardWriter {
     }
 
     private static func replace(_ source: SourceKey, _ visit: PartitionVisit) {
-        // Records use the extremes for "never" and "ended".
+        // Clamp the deadline, because records reserve the extreme values for "ended" and "never".
         let deadline = source.deadline.map { min(max($0, Lifetime.longAgo + 1), .max - 1) }
         let key = visit.key(source.name, database: source.database)
         switch source.item {

@@ -13,7 +13,7 @@ public final class SourceLogin: Sendable {
     public static let fileName = "source-login"
 
     private let host: MigrationHost
-    /// Nil on a node that keeps nothing on disk.
+    /// The path of the login's file; nil on a node that keeps nothing on disk.
     private let path: String?
     /// The text that was last written, or whose writing has failed.
     private let saved = Guarded<String?>(nil)

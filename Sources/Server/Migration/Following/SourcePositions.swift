@@ -30,7 +30,7 @@ struct StreamPosition: Sendable {
 
 final class SourcePositions: Sendable {
     struct Shard: Sendable {
-        /// The order under which the latest full transfer was completed; 0 for none.
+        /// The `SourceOrder.id` under which the latest full transfer was completed; 0 for none.
         var loadedUnder: UInt64 = 0
         /// Nil if a full transfer is needed.
         var stream: StreamPosition?
@@ -69,7 +69,8 @@ final class SourcePositions: Sendable {
 
     var isIncomplete: Bool { shards.withLock { $0.contains(where: \.isLoading) } }
 
-    /// The last step of a transaction.
+    /// Updates the position of the shard at `index`, and writes the positions of all shards. It must be the last step
+    /// of a transaction, because it records the transaction's stamps.
     func store(_ shard: Shard, at index: Int, as replica: Replica, _ client: DirectClient<HostLocking>) {
         let rows = shards.withLock { shards in
             shards[index] = shard

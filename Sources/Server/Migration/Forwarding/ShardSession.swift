@@ -18,15 +18,16 @@ final class ShardSession {
     private enum Step { case required, optional, identification, unblocking, userLogin }
 
     let link: SourceLink
-    /// For CLIENT UNBLOCK; nil if the source keeps it secret.
+    /// The session's id at the source, for CLIENT UNBLOCK; nil if the source refuses CLIENT ID.
     private(set) var clientID: Int64?
-    /// If false, a blocking command waits at the source only for a moment, and is then sent again.
+    /// Whether the source allows CLIENT UNBLOCK. If not, a blocking command waits at the source only for a moment, and
+    /// is then sent again.
     private(set) var canBeUnblocked = true
     var isWatching = false
     var database = 0
     var loadedScripts: Set<ScriptHash> = []
     private var protocolVersion: UInt8 = 2
-    /// The rules of the restricted user who is logged in.
+    /// The rules of the restricted user who is logged in at the source; nil while the session has the node's login.
     private var userRules: [UInt8]?
     /// The commands of the setup that is under way.
     private var steps: [Step] = []
@@ -47,8 +48,8 @@ final class ShardSession {
         steps.append(step)
     }
 
-    /// Gives the session the state that the batch needs. The batch must not be sent behind these commands, because it
-    /// would run in another database or with other rights if one of them failed.
+    /// Sets the session's protocol, database and user to what the batch needs. The batch must not be pipelined behind
+    /// these commands, because it would run in another database or with other rights if one of them failed.
     func prepare(for batch: RemoteBatch, database wanted: Int) -> Readiness {
         if !link.isAwaitingReplies, let failure = finishSetup() { return failure }
         var changes: [(words: [[UInt8]], step: Step)] = []
@@ -83,7 +84,7 @@ final class ShardSession {
             if step == .identification { clientID = reply.parsedReply?.integer }
             if step == .unblocking { canBeUnblocked = clientID != nil && !reply.isErrorReply }
             guard reply.isErrorReply, step == .required || step == .userLogin else { continue }
-            // The rest of the error may quote a password.
+            // Report only the error's code, because the rest of it may quote a password.
             let code = Array(reply.dropFirst().prefix { $0 > 32 }).text
             let reason =
                 step == .userLogin

@@ -19,13 +19,13 @@ struct SourceCall {
     /// For a blocking XREAD, the index of each id argument that means "after the last entry", with the index of its
     /// key.
     private(set) var streamEnds: [(id: Int, key: Int)] = []
-    /// The texts or hashes of its scripts.
+    /// The first argument of each script call: a script's text or hash, or the name of a function.
     private var scriptArguments: [[UInt8]] = []
     private var merge = ReplyMerge.single
     /// For a scan: the shard of its cursor, and the one in which it continues.
     private var scan: (shard: Int, next: Int?)?
 
-    /// A call without keys goes to `usualShard`.
+    /// Builds the call for one piece of the batch. A call without keys goes to `usualShard`.
     init(piece: Int, of batch: RemoteBatch, primaries: [SourcePrimary], usualShard: Int, reader: inout BodyReader) {
         let body = batch.requestBody(of: [piece])
         self.piece = piece
@@ -73,7 +73,8 @@ struct SourceCall {
         }
     }
 
-    /// Nil for an invalid cursor, which the source rejects.
+    /// Replaces the client's `SourceCursor` in the command with the source's own cursor, and returns the former. Nil if
+    /// the argument is not a number; the source then rejects it.
     private mutating func unwrapCursor(at index: Int) -> SourceCursor? {
         guard let number = UInt64(commands[0][index].text) else { return nil }
         let cursor = SourceCursor(number) ?? SourceCursor()
@@ -84,7 +85,7 @@ struct SourceCall {
     private mutating func examineBlocking(_ flags: CommandFlags, _ arguments: Arguments) {
         guard flags.contains(.blocksByOption) else {
             let index = flags.contains(.movableKeys) ? 1 : arguments.count - 1
-            // The source rejects an invalid timeout.
+            // An invalid timeout is left as it is, for the source to reject.
             guard let seconds = Double(arguments[index].string), seconds >= 0,
                 let milliseconds = Int64(exactly: (seconds * 1000).rounded(.up))
             else { return }
@@ -118,7 +119,8 @@ struct SourceCall {
         return batch.scripts.first { $0.hash == hash }?.text
     }
 
-    /// Whether a script quotes the name of a command that leaves its database. The source would not translate a number.
+    /// Whether the text of a script has, in quotes, the name of a command that reaches another database. The source
+    /// would not translate the database numbers in such a call.
     func leavesDatabase(in batch: RemoteBatch) -> Bool {
         scriptArguments.contains { Self.scriptText(for: $0, in: batch).map(Self.leavesDatabase(script:)) == true }
     }

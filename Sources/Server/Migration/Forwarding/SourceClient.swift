@@ -16,7 +16,7 @@ final class SourceClient {
         /// A blocking XREAD learns the ends of its streams, so that it misses no entry if it has to wait again elsewhere.
         case findingStreamEnds(SourceCall)
         /// The round has been sent. `places` has, for each shard of a call, the positions of the call's replies on that
-        /// link.
+        /// shard's link.
         case sent([(call: SourceCall, places: [ClosedRange<Int>])])
     }
 
@@ -28,13 +28,13 @@ final class SourceClient {
     /// The client's session with each shard, by the index of the shard's primary.
     private var sessions: [Int: ShardSession] = [:]
     private var usualShard = 0
-    /// The session that has all watched keys; nil if the watch is lost.
+    /// The session in which all of the client's watched keys are watched; nil if there is no watch, or it is lost.
     private var watch: ShardSession?
     private var unblocking: Unblocker.Attempt?
     /// Since when the round has found no working link, and when it may try again.
     private var patienceStartMilliseconds: Int64 = 0
     private var retryMilliseconds: Int64 = 0
-    /// Links that owe replies at this time are given up.
+    /// The time at which the links that still owe replies are given up.
     private(set) var deadlineMilliseconds = Int64.max
     private var observer = WorkloadObserver()
     private var reader = BodyReader()
@@ -51,9 +51,10 @@ final class SourceClient {
     }
 
     var isIdle: Bool { if case .idle = stage { true } else { false } }
-    /// The source may still run one of its commands.
+    /// Whether a round has been sent, so that the source may still be running one of this client's commands.
     var isAtSource: Bool { if case .sent = stage { true } else { false } }
-    /// A link that has failed while sending reports no further event.
+    /// Whether ticks have to advance this client, because no socket event may come. In particular, a link that has
+    /// failed while sending reports no further event.
     var needsTicks: Bool {
         if case .waiting = stage { return true }
         return unblocking != nil || !isIdle && !sessions.values.contains(where: \.link.isAwaitingReplies)
@@ -204,13 +205,15 @@ final class SourceClient {
         stage = .sent(sent)
     }
 
-    /// False if the call depends on a watch that this session does not have.
+    /// Updates `watch` for a WATCH or a transaction that is about to be sent in this session. Returns false if the call
+    /// depends on a watch that the session does not have.
     private func followWatch(_ role: RemoteBatch.WatchRole, of call: SourceCall, in session: ShardSession) -> Bool {
         guard role != .none || call.isTransaction else { return true }
         if role == .furtherWatch || role == .guardedTransaction {
             guard watch.take() === session else { return false }
         } else if session.isWatching {
-            // The client's own UNWATCH or DISCARD has run on this node.
+            // Clear the session's old watch. The client's own UNWATCH or DISCARD ran on this node, and never reached
+            // the source.
             session.link.append(.init(words: "UNWATCH"))
         }
         session.isWatching = !call.isTransaction
@@ -220,7 +223,8 @@ final class SourceClient {
 
     // MARK: Receiving
 
-    /// A round does not end before its CLIENT UNBLOCK has, which could otherwise hit the next command.
+    /// Whether all replies of the round have arrived. With `unblocks` it also makes the source end a blocking command.
+    /// A round does not end before its CLIENT UNBLOCK is answered, which could otherwise hit the next command.
     private func haveRepliesArrived(unblocks: Bool, of batch: RemoteBatch, now: Int64) -> Bool {
         if let attempt = unblocking, now - attempt.firstMilliseconds > Self.unblockMillisecondsMax,
             batch.interruption != nil || attempt.isUnderWay
@@ -250,7 +254,8 @@ final class SourceClient {
         if sessions.values.contains(where: \.link.hasOverflowed) { return batch.noteOverflow(of: batch.pendingPieces) }
         var arrived: [Int: [[UInt8]]] = [:]
         var obstacle: String?
-        // A read that is sent again must not see a write that follows it.
+        // Only unanswered reads after the round's last write are sent again. An earlier read would see a write that
+        // follows it.
         let lastWrite = calls.last { batch.pieces[$0.call.piece].mayWrite }?.call.piece ?? -1
         for (call, places) in calls {
             let piece = batch.pieces[call.piece]
@@ -284,7 +289,8 @@ final class SourceClient {
 
     private func answer(_ call: SourceCall, of batch: RemoteBatch, with reply: [UInt8]) {
         let session = sessions[call.shards[0]]
-        // The source's scripts were flushed. The client loads its own again, which reaches only this cluster.
+        // The source's scripts were flushed, so forget which ones were loaded there. The client will load its script
+        // again, but that reaches only this cluster.
         if !batch.scripts.isEmpty,
             reply.starts(with: "-NOSCRIPT".utf8) || call.isTransaction && reply.contains("-NOSCRIPT".utf8)
         {
@@ -292,7 +298,8 @@ final class SourceClient {
         }
         if reply.isErrorReply, batch.pieces[call.piece].watchRole != .none { watch = nil }
         if let database = call.selectedDatabase {
-            // Only a move of all databases lets a transaction select one. The next round selects it again.
+            // The transaction had a SELECT, which only a move of all databases allows. Mark the session's database as
+            // unknown, so that the next round selects one again.
             session?.database = -1
             if reply.first == UInt8(ascii: "*"), !reply.starts(with: "*-1".utf8) { batch.database = database }
         }

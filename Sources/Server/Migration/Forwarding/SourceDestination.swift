@@ -29,7 +29,7 @@ public final class SourceDestination: RemoteDestination {
     /// A lower bound on the deadlines of the clients.
     private var nextDeadlineMilliseconds = Int64.max
 
-    /// The poller's tokens for its links begin here, above those of the links to other nodes.
+    /// The poller's tokens for the links to the source begin here, above those of the links to other nodes.
     public static var firstToken: UInt64 { 3 << 62 }
     private static let tickMilliseconds: Int64 = 2
 
@@ -88,7 +88,7 @@ public final class SourceDestination: RemoteDestination {
 
     public func note(_ event: PollEvent) { due.append(event.token - Self.firstToken) }
 
-    /// Call once a turn.
+    /// Advances the clients that have had an event, or whose tick or deadline is due. Call once a turn.
     public func step(_ poller: borrowing Poller, now: Int64) {
         if now >= nextTickMilliseconds {
             due += exchange(&ticking, with: []).sorted()

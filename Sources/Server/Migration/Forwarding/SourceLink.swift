@@ -100,7 +100,7 @@ final class SourceLink {
 }
 
 extension [UInt8] {
-    /// For an encoded reply.
+    /// Whether these bytes, an encoded reply, are an error.
     var isErrorReply: Bool { first == UInt8(ascii: "-") }
 
     var parsedReply: ReplyValue? {

@@ -36,7 +36,8 @@ final class Unblocker {
         return link
     }
 
-    /// An attempt has no effect if it overtakes the blocking command, so the caller repeats it.
+    /// Sends CLIENT UNBLOCK for the session, unless the `former` attempt is too recent. An attempt has no effect if it
+    /// overtakes the blocking command, so the caller has to repeat it.
     func unblock(_ session: ShardSession, after former: Attempt?, now: Int64) -> Attempt {
         if let former, now - former.latestMilliseconds < Self.pauseMilliseconds { return former }
         let link = connect(to: session.link.primary)

@@ -16,8 +16,9 @@ public struct WorkloadObserver {
 
     public init() {}
 
-    /// The commands run atomically: one alone, a transaction, or a script followed by its calls. Where the calls are
-    /// unknown, `scriptText` finds the text for the argument of EVAL, EVALSHA or FCALL.
+    /// The uses of keys in `commands`, which run as one atomic unit: a single command, a transaction, or a script
+    /// followed by its calls. If a script's calls are unknown, `scriptText` finds its text from the first argument of
+    /// EVAL, EVALSHA or FCALL.
     public mutating func uses(
         of commands: [[[UInt8]]], isTransaction: Bool, database: Int, scriptText: (([UInt8]) -> [UInt8]?)? = nil
     ) -> [WorkloadSummary.Use] {
@@ -98,18 +99,19 @@ public struct WorkloadObserver {
 }
 
 extension ScriptReads {
-    /// Returns whether the call is a write that may depend on the earlier ones.
+    /// Records one call of a script, and returns whether it is a write that may depend on the script's earlier reads.
     fileprivate mutating func addCall(_ rule: ClaimRule, keys: [[UInt8]]) -> Bool {
         let hashes = keys.map { key in key.withView { keyHash($0, seed: 0) } }
         if rule.reads { for hash in hashes { add(rule, keyHash: hash) } }
         guard rule.writes, self != .nothing else { return false }
-        // The source does not tell whether the key was missing, and then any write but an increment is a claim.
+        // The source does not tell whether a key that was read was missing. Assume that it was, so that every write
+        // counts, except an increment of a key of which only the presence was read.
         return rule != .increments || hashes.contains(where: influencesWrite)
     }
 }
 
-/// The accesses that the text of a script reveals. In doubt, and for a script without a text, a write counts as a
-/// claim.
+/// The use of keys that can be guessed from the text of a script. In doubt, and for a script whose text is unknown, a
+/// write is assumed to depend on the script's reads.
 private struct ScriptOutline {
     private(set) var kind: WorkloadSummary.Kind?
     /// The keys that are quoted in its calls, or their beginnings.

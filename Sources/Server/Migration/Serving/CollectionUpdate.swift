@@ -48,7 +48,8 @@ struct CollectionUpdate {
         name.withView { collection.key.bytes(of: collection.element($0).peek())?.array }
     }
 
-    /// Removals come last, so that the replica's key does not run empty and lose its deadline.
+    /// Sends the changed elements of a set, hash or sorted set. Removals come last, so that the replica's key does not
+    /// run empty and lose its deadline.
     private func sendMembers() {
         var removed: [[UInt8]] = []
         for name in changed {
@@ -68,7 +69,8 @@ struct CollectionUpdate {
         for name in removed { commands.append(removal, key, name) }
     }
 
-    /// The names of a list's elements sort in the order of the list.
+    /// Sends the changes at the two ends of a list, and returns false if anything else has changed. It relies on the
+    /// names of a list's elements sorting in the order of the list.
     private func sendListEnds(since outline: Outline) -> Bool {
         let start = outline.first.withView { first in countElements { $0 < first } }
         let end = outline.last.withView { last in countElements { $0 <= last } }
@@ -87,7 +89,7 @@ struct CollectionUpdate {
                 return false
             }
         }
-        // Otherwise an element was inserted and removed again, or the kept range has changed.
+        // The counts disagree if an element was inserted and removed again, or if the kept range has changed.
         guard left + right + end - start == outline.count else { return false }
         if left + right > 0 { commands.append("LTRIM", key, then: ["\(left)", "\(-1 - right)"]) }
         for (name, places) in [("LPUSH" as StaticString, 0..<start), ("RPUSH", end..<collection.count)]
@@ -109,7 +111,8 @@ struct CollectionUpdate {
 
     // MARK: Streams
 
-    /// Redis adds entries only at the end, so one that another region has added before the last cannot be sent alone.
+    /// Sends a stream's added and removed entries. Returns false if the stream has to be sent whole: Redis adds entries
+    /// only at the end, so it cannot take one that another region has added before the last.
     private func sendEntries(since outline: Outline) -> Bool {
         let stream = StreamHandle(collection)
         var added: [(id: StreamID, name: [UInt8], value: [UInt8])] = []
@@ -168,7 +171,7 @@ struct CollectionUpdate {
             for rest in Set(rests(.pending) + rests(.reclaimed)).sorted(by: { $0.lexicographicallyPrecedes($1) }) {
                 guard send(pending: rest.withView(StreamID.init(endOf:)), of: group) else { return false }
             }
-            // The group's position also depends on the entries.
+            // Send the group's position again, because it also depends on the entries.
             sendPosition(of: group)
         }
         return true
@@ -179,7 +182,8 @@ struct CollectionUpdate {
             commands.append("XACK", key, group.name, then: ["\(id)"])
             return true
         }
-        // XCLAIM does not make a deleted entry pending.
+        // The stream has to be sent whole if the entry is deleted, because XCLAIM does not make a deleted entry
+        // pending.
         guard group.stream.count(of: id...id) > 0 else { return false }
         let details = [
             "TIME", "\(claim.deliveredMilliseconds)", "RETRYCOUNT", "\(claim.deliveries)", "FORCE", "JUSTID",
@@ -188,7 +192,8 @@ struct CollectionUpdate {
         return true
     }
 
-    /// As in a dump, the position goes before the first undelivered entry: some may repeat, none is lost.
+    /// Sends the group's last delivered id. As in a dump, it is put before the first undelivered entry: later entries
+    /// may be delivered twice, but none is lost.
     private func sendPosition(of group: GroupHandle) {
         let offer = group.offer(limit: 1, nil)
         let last = min(group.progress.lastDelivered(group.start), offer.entries.first?.id.previous ?? .max)

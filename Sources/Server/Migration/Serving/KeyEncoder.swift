@@ -28,8 +28,9 @@ final class KeyEncoder {
     /// Whether a large collection was sent whole since the last call.
     func takeHasReadLargeKey() -> Bool { exchange(&hasReadLargeKey, with: false) }
 
-    /// A replica gets the deadlines of fields as commands, because Redis and Valkey store them in different formats,
-    /// and older releases in none. If the dump `isFinal`, it has to hold them.
+    /// Appends the key to a dump. A replica gets the deadlines of fields as commands afterwards, because Redis and
+    /// Valkey store them in different formats, and older releases in none. With `isFinal` no commands follow, so the
+    /// dump itself has to hold them.
     func dump(_ fed: FedKey, isFinal: Bool, to output: inout ByteBuffer) {
         let key = fed.key
         let handle = fed.handle
@@ -54,7 +55,7 @@ final class KeyEncoder {
 
     // MARK: Values
 
-    /// Sends `value`.
+    /// Sends the RDB value in the buffer `value` as a RESTORE of this key, and clears the buffer.
     private func restore(_ key: WaitedKey, deadline: Int64?) {
         DumpPayload.finish(&value, version: DumpPayload.oldestVersion(ofType: value.view[0]))
         commands.append("RESTORE", key.name, Array("\(deadline ?? 0)".utf8), value.array, then: ["REPLACE", "ABSTTL"])
@@ -62,7 +63,8 @@ final class KeyEncoder {
         value.shrink(to: 1 << 20)
     }
 
-    /// Redis has no quotas, so it gets the remaining amount.
+    /// The key's value as a string; nil for any other type. Redis has no quotas, so a quota yields its remaining
+    /// amount.
     private func string(of key: KeyHandle) -> [UInt8]? {
         if let quota = QuotaHandle(key, node.quotas, steadyMilliseconds: SystemClock.monotonicMilliseconds) {
             return Array("\(quota.remaining)".utf8)
@@ -113,7 +115,8 @@ final class KeyEncoder {
 }
 
 extension ReplicaCommands {
-    /// A replica without this command logs an error and continues. It gets the hash again when the field has expired.
+    /// Sends a field's deadline as HPEXPIREAT. A replica without that command logs an error and continues, and gets the
+    /// hash again when the field has expired.
     func expire(_ field: [UInt8], of key: [UInt8], at deadline: Int64?) {
         guard let deadline else { return }
         append("HPEXPIREAT", key, Array("\(deadline)".utf8), Array("FIELDS".utf8), Array("1".utf8), field)

@@ -27,7 +27,7 @@ final class NodeFeed {
         strong = try StrongKeyReader(host, tracksChanges: tracksChanges, databases: databases)
     }
 
-    /// Shows each key once. No partition is locked during `pause`, which follows each key or batch.
+    /// Passes each key to `show` once. `pause` is called after each key or batch, while no partition is locked.
     func forEachKey(_ show: (FedKey) -> Void, pause: Pause) throws(ReplicaFailure) {
         while !crdt.isWalked {
             crdt.walk(client.visitNow) { if !isHidden($0.key) { show($0) } }
@@ -52,7 +52,8 @@ final class NodeFeed {
             if !isHidden(fed.key) { show(fed) }
             return
         }
-        // Spending changes only the ledger, which the quotas with this name share.
+        // Spending tokens changes only the ledger, which the quotas of this name in all databases share. So show each
+        // of these quotas.
         for database in 0..<node.clientDatabaseCount {
             let key = WaitedKey(database: database, name: fed.key.name)
             let quota = fed.handle.inDatabase(database)

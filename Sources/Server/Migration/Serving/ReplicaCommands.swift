@@ -10,7 +10,7 @@ final class ReplicaCommands {
     private var database = -1
     private var commandCount = 0
 
-    /// The commands since the last call, for a receiver that replies to each.
+    /// Removes and returns the commands since the last call, with their number, for a receiver that replies to each.
     func take() -> (bytes: [UInt8], count: Int) {
         defer { bytes.removeAll() }
         return (bytes.array, exchange(&commandCount, with: 0))

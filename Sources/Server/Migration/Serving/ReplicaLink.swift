@@ -16,7 +16,7 @@ struct ReplicaFailure: Error, CustomStringConvertible {
     }
 }
 
-/// An event loop creates it and then leaves it to the replica's thread.
+/// An event loop creates the link, and from then on only the replica's thread uses it.
 final class ReplicaLink: @unchecked Sendable {
     private let socket: Int32
     private let tls: TLSStream?
@@ -63,7 +63,7 @@ final class ReplicaLink: @unchecked Sendable {
                 continue
             }
             guard count == Errno.wouldBlock else { throw ReplicaFailure("the connection broke") }
-            // A replica that loads a dump reads nothing, but sends empty lines.
+            // Read too: a replica that is loading a dump reads nothing, but sends empty lines to show that it is alive.
             try receive(expectsOffsets: false)
             guard
                 (SystemClock.monotonicMilliseconds - lastProgress) / 1000 < Self.silenceSecondsMax
@@ -97,7 +97,8 @@ final class ReplicaLink: @unchecked Sendable {
         }
     }
 
-    /// Closing a socket with unread input would reset the connection, and the end of the dump could be lost.
+    /// Waits up to a minute for the other end to close. Closing a socket with unread input would reset the connection,
+    /// and the end of the dump could be lost.
     func awaitClose() {
         let end = SystemClock.monotonicMilliseconds + Self.silenceSecondsMax * 1000
         while SystemClock.monotonicMilliseconds < end, (try? receive(expectsOffsets: false)) != nil {

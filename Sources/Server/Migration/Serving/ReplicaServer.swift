@@ -1,7 +1,8 @@
 /// The thread that serves one Redis replica, or `redis-cli --rdb`: a dump, then the keys that change in any region.
 ///
-/// The dump is no picture of one moment, so an operation sent after it could count twice. `KeyEncoder` therefore sends
-/// values as they are now. A replica may miss values in between, and sees a transaction key by key.
+/// The dump is not a point-in-time snapshot, so an operation sent after it could be applied twice. `KeyEncoder`
+/// therefore sends current values instead of operations. A replica may miss intermediate values, and sees a transaction
+/// key by key.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -29,7 +30,7 @@ public final class ReplicaServer {
 
     private static let chunkBytes = 256 << 10
 
-    /// Takes over the socket.
+    /// Starts the thread that serves the replica. It takes ownership of the socket.
     public static func start(
         _ host: MigrationHost, socket: Int32, tls: TLSStream?, request: SyncRequest, client: ReplicationClient
     ) {
@@ -77,7 +78,7 @@ public final class ReplicaServer {
     }
 
     private func serve() throws(ReplicaFailure) {
-        // Offsets count the bytes of this link, so each link has its own id.
+        // Each link gets a new replication id, because offsets count only the bytes of this link.
         let id = Entropy.bytes(20).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
         if request.hasOffsets { try link.send("+FULLRESYNC \(id) 0\r\n") }
         try send(try prepareDump())
@@ -128,8 +129,8 @@ public final class ReplicaServer {
 
     // MARK: The dump
 
-    /// The keys, without header and end. They go to a file first, because the header depends on them, and so that a
-    /// slow replica does not stretch the time in which changes accumulate.
+    /// Writes the keys of the dump, without its header and end, to a temporary file. The header depends on the keys,
+    /// and with a file a slow replica does not stretch the time in which changes accumulate.
     private func prepareDump() throws(ReplicaFailure) -> SpoolFile {
         let file = try ReplicaFailure.wrapping { try SpoolFile(in: host.spoolDirectory) }
         var output = ByteBuffer(capacity: Self.chunkBytes)

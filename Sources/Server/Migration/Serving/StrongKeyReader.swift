@@ -37,7 +37,7 @@ final class StrongKeyReader {
     private var nextPingMilliseconds: Int64 = 0
     private var nextRenewalMilliseconds: Int64 = 0
 
-    /// An owner forgets a feed that is not used.
+    /// How often the feeds are renewed, because an owner forgets a feed that is not used.
     private static let renewalMilliseconds: Int64 = 15_000
 
     init(_ host: MigrationHost, tracksChanges: Bool, databases: DatabaseMap = .whole) throws(ReplicaFailure) {
@@ -93,14 +93,15 @@ final class StrongKeyReader {
         if now >= nextRenewalMilliseconds {
             nextRenewalMilliseconds = now + Self.renewalMilliseconds
             for feed in feeds where feed.request.sequence > 0 {
-                // A request out of sequence does not advance the feed.
+                // Renew the feed with a request that is out of sequence, which does not advance it.
                 var renewal = feed.request
                 renewal.sequence += 1
                 _ = try ask(renewal, of: feed)
             }
         }
         guard let tracking else { return }
-        // The option timeout closes idle clients. PING would fail while this node rejects writes.
+        // Keep the connection busy, because the option `timeout` closes idle clients. CLIENT ID is used, because PING
+        // would fail while this node rejects writes.
         if now >= nextPingMilliseconds {
             nextPingMilliseconds = now + 500
             _ = try ReplicaFailure.wrapping { try tracking.reply(to: .init(words: "CLIENT", "ID")) }
@@ -114,7 +115,7 @@ final class StrongKeyReader {
         }
     }
 
-    /// Each key once, because Redis refuses a dump that has one twice.
+    /// Visits each key once. Changes are held back meanwhile, because Redis refuses a dump that has a key twice.
     func forEachKey(_ visit: Visitor, afterBatch: () throws(ReplicaFailure) -> Void) throws(ReplicaFailure) {
         for feed in feeds {
             feed.request.includesChanges = false

@@ -8,7 +8,7 @@ public struct ComparedValue: Equatable {
     private let fingerprint: UInt128
     public let type: ValueType
     public let deadline: Int64?
-    /// Kept only for --values.
+    /// The key's elements, kept only when the option --values asks to show them.
     public let elements: [[[UInt8]]]
 
     /// False for Redis before 7.0 and for KeyDB, which report and replicate a TTL instead of a deadline.
@@ -23,7 +23,7 @@ public struct ComparedValue: Equatable {
         return max(one, 0).distance(to: max(other, 0)).magnitude <= deadlineToleranceMilliseconds
     }
 
-    /// Nil if the key has expired.
+    /// Nil if the key, or every field of it, has expired by `now`. `isShown` keeps the `elements`.
     public init?(_ key: VisibleKey, at now: Int64, isShown: Bool) {
         guard (key.deadline ?? .max) > now else { return nil }
         var (type, parts): (ValueType, [[UInt8]])
@@ -35,7 +35,7 @@ public struct ComparedValue: Equatable {
         case .collection(.quota, let image):
             type = .string
             parts = image.suffix(1)
-        // Redis reorders the members of an object when it removes one.
+        // Compare documents in a canonical form, because Redis reorders the members of an object when it removes one.
         case .collection(.json, let texts):
             type = .json
             parts = texts.map(Self.canonical(document:))
@@ -77,7 +77,8 @@ public struct ComparedValue: Equatable {
         return sorted?.withView { PackedValue($0).text } ?? text
     }
 
-    /// A HyperLogLog has two encodings and a cached count.
+    /// The string itself, or for a HyperLogLog its dense form, because equal HyperLogLogs can differ in their encoding
+    /// and their cached count.
     private static func canonical(string bytes: [UInt8]) -> [UInt8] {
         bytes.withView { HyperLogLog.form(of: $0) != nil && HyperLogLog.forEachRun($0) { _, _, _ in } }
             ? HyperLogLog.dense(bytes) : bytes

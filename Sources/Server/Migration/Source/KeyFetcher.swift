@@ -22,7 +22,7 @@ public final class KeyFetcher {
     public init(_ connection: Connection) throws(ClientError) {
         self.connection = connection
         selected = connection.endpoint.database
-        // A shard that has the command may answer MOVED.
+        // Any error means that the server lacks the command, except MOVED, with which a shard of a cluster may answer.
         hasExpireTime = try connection.call("PEXPIRETIME", "").errorText?.hasPrefix("MOVED") ?? true
     }
 
@@ -65,7 +65,8 @@ public final class KeyFetcher {
         selected = database
     }
 
-    /// Start with the cursor "0"; it is nil after the last names. A name may be returned twice.
+    /// Returns the next key names of a SCAN, and updates `cursor`. Start with the cursor "0"; it is nil after the last
+    /// names. A name may be returned twice.
     public func scan(_ database: Int, _ cursor: inout String?, matching pattern: [UInt8]? = nil) throws(ClientError)
         -> [[UInt8]]
     {
@@ -79,7 +80,7 @@ public final class KeyFetcher {
         return names
     }
 
-    /// Nil for a key that does not exist.
+    /// The DUMP payload and the deadline of each key, in the order of `names`; nil for a key that does not exist.
     public func dumps(of names: [[UInt8]], in database: Int) throws(ClientError) -> [Dump?] {
         try select(database)
         let base = hasExpireTime ? 0 : SystemClock.wallMilliseconds
@@ -102,7 +103,7 @@ public final class KeyFetcher {
         return dumps
     }
 
-    /// A payload made from the text of a document; nil if the key has gone.
+    /// Fetches a JSON document with JSON.GET, and makes a DUMP payload of it; nil if the key has gone.
     private func document(_ name: [UInt8]) throws(ClientError) -> [UInt8]? {
         let reply = try connection.reply(to: [[UInt8]](words: "JSON.GET") + [name])
         if let error = reply.errorText { throw .refused("\(connection.endpoint): JSON.GET: \(error)") }

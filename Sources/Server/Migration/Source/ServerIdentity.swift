@@ -5,7 +5,8 @@ import A2RESPClient
 import A2TLS
 
 extension Endpoint {
-    /// For the connections that a node opens to Redis servers. It presents its own certificate.
+    /// Sets up TLS from a node's settings, for a connection that the node opens to a Redis server. The node presents
+    /// its own certificate.
     public mutating func encrypt(as settings: Settings) {
         var profile = TLSProfile()
         profile.verification = .always

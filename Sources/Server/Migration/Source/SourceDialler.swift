@@ -14,7 +14,7 @@ struct SourceDialler: Sendable {
 
     static let clientName = "a2-move"
 
-    /// With the credentials that are configured now.
+    /// Connects with the source's login as it is configured now.
     func connect(to address: Endpoint) throws(FollowFailure) -> Connection {
         let endpoint = address.withSourceLogin(node.settings)
         do {
@@ -22,14 +22,14 @@ struct SourceDialler: Sendable {
                 endpoint, protocolVersion: .two, clientName: node.cluster.source.isMigrating ? Self.clientName : nil,
                 replyBytesMax: 1 << 32, isGivenUp: isGivenUp)
         } catch {
-            // A server that does not know AUTH quotes its arguments.
+            // Redact the password, because a server that does not know AUTH quotes its arguments in the error.
             let text = endpoint.password.map { error.description.replacing($0, with: "(redacted)") }
             guard case .authentication = error else { throw .link(text ?? error.description) }
             throw .link((text ?? error.description) + " (set masterauth and masteruser)")
         }
     }
 
-    /// Asks the server that the order names, or else one of `others`.
+    /// The source's shards, as reported by the server that the order names or, if that fails, by one of `others`.
     func shards(or others: [Endpoint] = []) throws(FollowFailure) -> [SourceShard] {
         var named = Endpoint(host: order.host, port: order.port)
         if let name = order.sentinelName {
@@ -72,7 +72,8 @@ extension Endpoint {
         return endpoint
     }
 
-    /// Asks the Sentinel at this address. It gets the primary's login only if it demands one.
+    /// Asks the Sentinel at this address for the primary with this name. This endpoint's password is sent to the
+    /// Sentinel only if it demands one.
     public func primary(named name: String, isGivenUp: @escaping () -> Bool = { false }) throws(ClientError) -> Endpoint
     {
         var anonymous = self

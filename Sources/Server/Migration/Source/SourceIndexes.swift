@@ -42,7 +42,8 @@ struct IndexDefinition: Equatable {
         var vectorOptions: [ReplyValue] = []
         var flags: [[UInt8]] = []
         while let label = rest.popFirst()?.text {
-            // In RESP2 a flag has no value. Only the labels of values are in lower case, apart from these.
+            // In RESP2 a flag is a label without a value. Flags are in upper case, and the labels of values in lower
+            // case, apart from these three.
             guard label != label.uppercased() || ["WEIGHT", "SEPARATOR", "M"].contains(label),
                 let value = rest.popFirst()
             else {
@@ -72,7 +73,7 @@ struct IndexDefinition: Equatable {
 }
 
 extension ReplyValue {
-    /// A number has the same digits in both protocols.
+    /// The reply as an argument of FT.CREATE. A number gets the same digits in both protocols.
     fileprivate var word: [UInt8] {
         if let integer = bytes == nil ? integer : nil { return Array("\(integer)".utf8) }
         if case .double(let number) = self { return Array("\(number)".utf8) }
@@ -88,7 +89,8 @@ public struct SourceIndexes {
     private(set) var isSearchable = false
     private let targetDatabase: Int?
 
-    /// All shards of a Redis Cluster have the same indexes. This selects database 0, because Valkey has some in each.
+    /// Reads the indexes of database 0 from one server; all shards of a Redis Cluster have the same. It selects that
+    /// database, because Valkey has separate indexes in each.
     public init(_ connection: Connection, databases: DatabaseMap) throws(ClientError) {
         targetDatabase = databases.target(of: 0)
         guard targetDatabase != nil else { return }

@@ -36,21 +36,23 @@ public struct SourceServer {
             .contains { error.lowercased().contains($0) }
     }
 
-    /// For a value of notify-keyspace-events.
+    /// Whether this value of notify-keyspace-events enables all classes of events, on at least one of the two channels.
     public static func reportsAllEvents(_ letters: String) -> Bool {
         letters.contains("A") && (letters.contains("E") || letters.contains("K"))
     }
 
-    /// KeyDB: it follows another server, and accepts writes too.
+    /// Whether the server is an active replica of KeyDB, which follows another server and accepts writes too.
     public func isActiveReplica() throws(ClientError) -> Bool { try info("replication")["role"] == "active-replica" }
 
-    /// Tries both ways of closing it, with arguments that change nothing.
+    /// Whether the server can be closed to writes. Tries CONFIG SET and CLIENT PAUSE, with arguments that change
+    /// nothing.
     public func canBeClosed() throws(ClientError) -> Bool {
         if let demand = try setting(Self.demand), try set(Self.demand, to: demand) { return true }
         return try !connection.call("CLIENT", "PAUSE", "0", "WRITE").isError
     }
 
-    /// Without replicas, Sentinels, monitors and a2's own connections. Nil if the server refuses to list them.
+    /// The server's clients, without replicas, Sentinels, monitors and a2's own connections. Nil if the server refuses
+    /// to list them.
     public func directClients() throws(ClientError) -> [Client]? {
         let reply = try connection.call("CLIENT", "LIST")
         guard !reply.isError, let text = reply.text else { return nil }
@@ -60,7 +62,7 @@ public struct SourceServer {
                 String(fields.first { $0.hasPrefix(name + "=") }?.dropFirst(name.count + 1) ?? "")
             }
             let name = field("name")
-            // One of a2's own connections may not have named itself yet.
+            // Skip new, idle connections: one of a2's own may not have named itself yet.
             let isNew = ["0", "1"].contains(field("age")) && ["NULL", "auth", "ping"].contains(field("cmd"))
             guard !isNew, !Self.ownNames.contains(name), !name.hasPrefix("sentinel-"),
                 !field("flags").contains(where: "SMO".contains)
@@ -112,7 +114,8 @@ public struct SourceServer {
     func close() throws(ClientError) -> Bool {
         if try isActiveReplica() { return try !connection.call("CONFIG", "SET", Self.readOnly, "yes").isError }
         guard let demand = try setting(Self.demand), let lag = try setting(Self.lag) else { return false }
-        // A lag of 0 turns the demand off.
+        // A maximum lag of 0 disables the demand for replicas. In that case the former demand is recorded as 0, and a
+        // lag is set below.
         guard try set(Self.demand, to: Self.closedMin + (lag == 0 ? 0 : demand % Self.closedMin)) else { return false }
         return lag > 0 ? true : try set(Self.lag, to: 10)
     }
@@ -127,7 +130,8 @@ public struct SourceServer {
             _ = try connection.reply(to: .init(words: "CONFIG", "SET", Self.readOnly, "no"))
         }
         guard let demand = try setting(Self.demand), demand >= Self.closedMin else {
-            // A server that is busy with a script refuses the question too.
+            // A server that is busy with a script refuses CONFIG GET too, and would seem open. PING throws in that
+            // case.
             _ = try connection.reply(to: .init(words: "PING"))
             _ = try connection.call("CLIENT", "UNPAUSE")
             return
@@ -135,7 +139,8 @@ public struct SourceServer {
         _ = try connection.reply(to: .init(words: "CONFIG", "SET", Self.demand, "\(demand - Self.closedMin)"))
     }
 
-    /// Returns whether the server stays closed or open after a restart.
+    /// Saves the server's configuration with CONFIG REWRITE. Returns whether its present state, closed or open, will
+    /// survive a restart.
     @discardableResult
     func persist() throws(ClientError) -> Bool {
         // An active replica always starts writable.

@@ -5,19 +5,19 @@ import A2RESPClient
 
 public struct SourceShard: Sendable {
     public var endpoint: Endpoint
-    /// Ascending.
+    /// The shard's ranges of hash slots, ascending.
     public let slots: [ClosedRange<Int>]
 
     public var hasAllSlots: Bool { slots == [0...Slots.count - 1] }
 
-    /// Identifies the shard across failovers.
+    /// A hash of the slots, which identifies the shard across failovers.
     var name: String { String(slots.description.withBytes { crc32c($0) }, radix: 16) }
 
     /// Asks any node of the source. Fails unless every slot has a primary and none is being moved, because a key that
     /// moves between two shards can be missed by both readers.
     public static func all(of named: Connection) throws(ClientError) -> [SourceShard] {
         let info = InfoText(try named.reply(to: .init(words: "INFO")).text ?? "")
-        // Every a2 node has all keys, also with cluster-enabled.
+        // An a2 node counts as a single shard, because it serves all keys even with cluster-enabled.
         guard info["cluster_enabled"] == "1", info["a2_version"] == nil else {
             return [SourceShard(endpoint: named.endpoint, slots: [0...Slots.count - 1])]
         }
@@ -52,7 +52,7 @@ public struct SourceShard: Sendable {
 }
 
 extension Connection {
-    /// Throws on an error reply.
+    /// Runs a command and returns its reply. Unlike `call`, it throws on an error reply.
     public func reply(to command: [[UInt8]]) throws(ClientError) -> ReplyValue {
         let reply = try call(command, timeoutMilliseconds: 60_000)
         guard let error = reply.errorText else { return reply }

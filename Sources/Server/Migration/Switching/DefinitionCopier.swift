@@ -1,7 +1,8 @@
 /// Keeps the cluster's search indexes, aliases and dictionaries equal to those of the source during a move.
 ///
-/// No command lists aliases or dictionaries. But their names are among the strings of the module's records in the dump,
-/// and of its commands in the stream, so this asks the source what each such string is.
+/// No command lists aliases or dictionaries. But their names are among the strings in the search module's records in
+/// the dump, and in its commands in the stream. So the copier asks the source, for each such string, whether it names
+/// an alias or a dictionary.
 import A2Base
 import A2Commands
 import A2Execution
@@ -24,7 +25,7 @@ final class SearchNames: Sendable {
 
     func note(_ names: [[UInt8]], areAll: Bool = false) {
         state.withLock {
-            // The module saves a name with its terminator.
+            // Drop the trailing NUL with which the search module saves a name.
             $0.unexamined += names.map { $0.last == 0 ? Array($0.dropLast()) : $0 }
             $0.hasChanged = true
             $0.isComplete = $0.isComplete || areAll
@@ -135,7 +136,8 @@ final class DefinitionCopier {
                 [alias] + [source.aliases[alias]].compactMap(\.self))
         }
         for name in Self.sorted(Set(copied.dictionaries.keys).union(source.dictionaries.keys)) {
-            // An earlier FT.DICTADD may have failed, and has to be reported again.
+            // Compare with the words that are really stored here, so that an FT.DICTADD that failed earlier is tried
+            // and reported again.
             let stored = Set(host.node.indexes.contents.dictionaries[name] ?? [])
             let former = stored.intersection(copied.dictionaries[name] ?? [])
             let words = source.dictionaries[name] ?? []
@@ -148,7 +150,8 @@ final class DefinitionCopier {
         }
     }
 
-    /// Nil words drop the index. One that the operator has defined differently is left as it is.
+    /// Defines the index with these arguments of FT.CREATE, or drops it if `words` is nil. An index that the operator
+    /// has defined differently is left as it is.
     private func store(index name: Name, words: [[UInt8]]?) {
         if let present = host.node.indexes.contents.index(named: name) as? SearchIndex {
             if let words, present.hasSameSchema(as: words) { return }

@@ -16,7 +16,8 @@ struct FinalComparison {
 
     private static let batchKeysMax = 256
 
-    /// The keys have this cluster's database numbers. Clients are held meanwhile, so it gives up after a time.
+    /// Throws if one of the keys differs between the source and this cluster. The keys have this cluster's database
+    /// numbers. Clients are held meanwhile, so the comparison gives up at the deadline.
     func requireEqual(_ keys: [WaitedKey], deadlineMilliseconds: Int64) throws {
         if keys.isEmpty { return }
         let byDatabase = Dictionary(grouping: keys, by: \.database).sorted { $0.key < $1.key }

@@ -177,7 +177,8 @@ final class MigrationDriver {
         throw FollowFailure.stop("node \(absent) is unreachable, and all members must be up")
     }
 
-    /// The votes that follow have fixed deadlines, which such a member would miss.
+    /// The name of a member whose replication lag exceeds five seconds; nil if there is none. Such a member would miss
+    /// the fixed deadlines of the votes that follow.
     private var laggingMember: String? {
         let reports = node.health.peerReports(nowMilliseconds: node.process.steadyMilliseconds()).values.map(\.health)
         return reports.filter { ($0.figures["lag-ms"] ?? 0) > 5000 }.map(\.name).min()

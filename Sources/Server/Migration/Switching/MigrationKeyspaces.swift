@@ -36,8 +36,9 @@ final class MigrationKeyspaces {
         }
     }
 
-    /// Ends the keyspaces, and notes them for the switch. Call once all members forward, so that no client uses them.
-    /// Returns the reason why the follower cannot start yet.
+    /// Releases or drops the keyspaces in the moved databases, and notes them so that the switch creates them again.
+    /// Call once all members forward, so that no client uses them. Returns the reason why the follower cannot start
+    /// yet, or nil.
     ///
     /// Their keys are released, because after the way back the cluster has to keep a complete copy until the source has
     /// sent its own. A keyspace of a failed switch has nothing that the source lacks, and is dropped.
@@ -64,7 +65,8 @@ final class MigrationKeyspaces {
 
     var isInTheWay: Bool { !entries.isEmpty }
 
-    /// Waits for the outcomes, so that a cancellation finds each keyspace either intact or gone.
+    /// Releases the keyspaces, and returns the reason to wait, if any. It waits for the outcomes, so that a
+    /// cancellation finds each keyspace either intact or gone.
     private func release(_ keyspaces: [KeyspaceCatalog.Entry]) throws -> String? {
         let answers = Replies()
         for entry in keyspaces {
@@ -88,7 +90,8 @@ final class MigrationKeyspaces {
         return failure
     }
 
-    /// During a move, the `Converter` of this node keeps them copying until the phase is `closed`.
+    /// Requests these keyspaces, each adopting the CRDT keys under its prefix. During a move, the `Converter` of this
+    /// node keeps them copying until the phase is `closed`.
     func adopt(_ definitions: [KeyspaceDefinition]) {
         replies = Replies()
         for var definition in definitions {
@@ -148,7 +151,8 @@ extension MigrationHost {
         guard let order = node.cluster.source.report.order,
             let phase = node.cluster.source.phase(of: definition.database)
         else { return .none }
-        // The freeze needs every member, so the coordinator's node can delay it until the source's last write is there.
+        // Only the coordinator's node holds back the freeze. That suffices to delay it until the source's last write
+        // has arrived, because the freeze needs every member.
         guard order.node == node.id else { return .partOfSwitch(mayFreeze: true) }
         if phase == .forwarding { return isAdoption ? .refused : .none }
         return phase == .returning ? .refused : .partOfSwitch(mayFreeze: phase == .closed)

@@ -49,7 +49,7 @@ final class MigrationMember {
             guard report.order == order, let migration = report.migration else { break }
             locator =
                 locator ?? (try? Thread.start(name: "a2-locator") { [host, dialler] in Self.locate(host, dialler) })
-            // A node learns its id when it joins.
+            // Check in each round, because a node learns its id only when it joins.
             if coordinator == nil, host.isWritable, order.node == node.id {
                 coordinator = try? Thread.start(name: "a2-move") { [host, dialler, login] in
                     MigrationDriver(host, dialler, login).run()
@@ -68,7 +68,8 @@ final class MigrationMember {
         locator?.join()
     }
 
-    /// Runs on its own thread, because a server that is down takes seconds to ask.
+    /// Keeps looking up the source's primaries, and publishes them. It runs on its own thread, because asking a server
+    /// that is down takes seconds.
     private static func locate(_ host: MigrationHost, _ dialler: SourceDialler) {
         let source = host.node.cluster.source
         while !dialler.isGivenUp() {
@@ -152,7 +153,8 @@ final class MigrationMember {
 
     // MARK: Voting
 
-    /// A vote follows a sync, so that no crash takes this node back to an earlier phase.
+    /// Stores this member's vote for the current phase, once it has done its part. A vote follows a sync of the log, so
+    /// that no crash takes this node back to an earlier phase.
     private func vote(on migration: MigrationState, _ progress: MigrationProgress) {
         var vote = stored
         vote.linkError = progress.linkError

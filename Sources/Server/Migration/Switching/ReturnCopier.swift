@@ -22,14 +22,15 @@ final class ReturnCopier {
     private let feed: ChangeFeed
     private let encoder: KeyEncoder
     private let keys: NodeFeed
-    /// Each primary's count of evicted keys, since it was emptied.
+    /// Each primary's counter of evicted keys, as read right after the primary was emptied.
     private var evictionCounts: [Int64?] = []
     /// The definitions last sent to the source, by kind. A kind has no entry until it has been sent.
     private var sentRecords: [SystemDefinition: [SystemDefinition.Entry]] = [:]
     private var unflushedBytes = 0
     private var keyCount = 0
     private let acceptsLosses: Bool
-    /// The streams that the source cannot hold exactly; see `GroupHandle.gapEntryCount`.
+    /// For each stream that the source cannot hold exactly, its number of entries in gaps; see
+    /// `GroupHandle.gapEntryCount`.
     private var gapEntryCounts: [WaitedKey: Int] = [:]
     private var streamsWithIdempotentAdds: Set<WaitedKey> = []
     private var quotas: Set<WaitedKey> = []
@@ -75,7 +76,8 @@ final class ReturnCopier {
         try progress(keyCount)
     }
 
-    /// Hosted services often disable the flush, so the keys are deleted one by one there.
+    /// Deletes the source's keys in the moved databases. Hosted services often disable the flush commands, so there the
+    /// keys are deleted one by one.
     private func empty(_ connection: Connection) throws {
         func ask(_ words: [[UInt8]]) throws -> ReplyValue {
             let reply = try connection.call(words, timeoutMilliseconds: Self.replyMilliseconds)
@@ -105,7 +107,8 @@ final class ReturnCopier {
         _ = try ask(.init(words: "SELECT", "0"))
     }
 
-    /// Brings the source's libraries, search indexes and aliases up to date. The flush has dropped its own indexes.
+    /// Brings the source's libraries, search indexes and aliases up to date. The indexes that the source had before
+    /// were dropped when it was flushed.
     private func copyRecords() throws {
         let records = SystemDefinition.carried(by: .wayBack).filter {
             $0.row.moduleDatabase.map(databases.contains) ?? true
@@ -116,13 +119,15 @@ final class ReturnCopier {
         queue(for: connections[...])
         try flush()
         for (record, entries) in present.reversed() where sentRecords[record] != entries {
-            // With single databases, the source's other applications have libraries there too.
+            // Remove no libraries when only some databases move, because the source's other applications have libraries
+            // there too.
             guard encoder.commands.databases.isWhole || record.row.moduleDatabase != nil else { continue }
-            // A server without functions or search refuses these.
+            // Errors are ignored, because a server without functions or search refuses these commands.
             for command in record.removals(from: sentRecords[record], keeping: entries) { _ = try errors(of: command) }
         }
         for (record, entries) in present {
-            // The shards of a Redis Cluster may pass a definition on to each other.
+            // "Already exists" is no failure, because the shards of a Redis Cluster may pass a definition on to each
+            // other.
             for error in try entries.map(record.overwriting).flatMap(errors) where !error.hasSuffix("already exists") {
                 guard record.row.moduleDatabase != nil else { throw FollowFailure.stop(error) }
                 if !refusedDefinitions.contains(error) { refusedDefinitions.append(error) }
@@ -160,7 +165,8 @@ final class ReturnCopier {
         return "the consumers of \(names(of: gapEntryCounts.keys)) have \(count) older entries to read"
     }
 
-    /// Returns the losses at the source. Throws unless the operator has accepted them.
+    /// Describes what the source cannot hold and would lose. Throws if there are any losses, unless the operator has
+    /// accepted them.
     @discardableResult
     func requireAcceptedLosses() throws -> [String] {
         var losses = refusedDefinitions.map { "a search index or its part is left behind, because \($0)" }
@@ -201,7 +207,7 @@ final class ReturnCopier {
         try connections.map { try SourceServer($0).info("stats").integer("evicted_keys") }
     }
 
-    /// Call while no client writes.
+    /// Copies the last changes, and throws if the source's copy may be incomplete. Call while no client writes.
     func finish() throws {
         try copyChanges()
         guard try readEvictionCounts() == evictionCounts else {

@@ -52,7 +52,8 @@ final class SourceControl {
 
     private var writers: [SourceServer] { (peer.map { [$0] } ?? []) + primaries }
 
-    /// Call once the source is closed. Nil when the followed server has all writes of its peer.
+    /// The reason to wait while the followed active replica lacks writes of its peer; nil once it has them all, and for
+    /// any other server. Call once the source is closed.
     func lagBehindPeer() throws -> String? {
         guard try primaries[0].isActiveReplica() else { return nil }
         peerEndOffset = try peerEndOffset ?? peer?.info("replication").integer("master_repl_offset")

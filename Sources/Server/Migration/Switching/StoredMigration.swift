@@ -27,7 +27,7 @@ struct StoredMigration {
 
     func publish(obstacle: String) { host.node.cluster.source.update(order) { $0.progress.obstacle = obstacle } }
 
-    /// Polls until `obstacle` returns nil.
+    /// Polls until `obstacle` returns nil, and meanwhile publishes its text as the reason for the wait.
     private func wait(_ obstacle: () throws -> String?) throws {
         let start = SystemClock.monotonicMilliseconds
         while let text = try obstacle() {
@@ -38,7 +38,8 @@ struct StoredMigration {
         }
     }
 
-    /// The writes of `body` are one frame. The move ends if it leaves no state.
+    /// Lets `body` change the stored state, and writes all its changes as one frame. If `body` sets the state to nil,
+    /// the move ends.
     func edit(_ body: (inout MigrationState?, PartitionVisit) -> Void) throws {
         try wait { host.isWritable ? nil : "this node accepts no writes" }
         client.setClock(SystemClock.wallMilliseconds)
@@ -55,7 +56,7 @@ struct StoredMigration {
         guard isCurrent else { throw FollowFailure.cancelled }
     }
 
-    /// Returns once the phase would survive a crash.
+    /// Stores the phase under a new step, and returns once it would survive a crash.
     func enter(_ phase: MigrationState.Phase, barrier: [VersionVector] = []) throws {
         try edit { migration, _ in
             migration?.phase = phase
@@ -68,7 +69,7 @@ struct StoredMigration {
         try wait { host.isDurable(position) ? nil : "this node waits for its disk" }
     }
 
-    /// The votes so far for the current phase, and why one is missing.
+    /// The votes so far for the current phase. `obstacle` says why a vote is missing, and is nil once all are there.
     func votes() throws -> (votes: [MigrationVote], obstacle: String?) {
         let step = try state.step
         var needed = host.node.memberNodes
@@ -84,7 +85,9 @@ struct StoredMigration {
                     return (votes, "node \(member) \(reason)")
                 }
                 votes.append(vote)
-                // A member that has just joined may have copied an earlier phase. One that has left never votes.
+                // While clients are held, the members that a voter knows have to vote too, because one that has just
+                // joined may have copied an earlier phase. In other phases they are not added, because one that has
+                // left would never vote.
                 if visit.storedSource.migration?.phase.stance == .holds {
                     needed += vote.members.filter { !needed.contains($0) }
                 }

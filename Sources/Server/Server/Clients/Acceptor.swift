@@ -12,7 +12,8 @@ struct Acceptor {
     private let shared: ProcessState
     private let loopIndex: Int
     private var listeners: [Int32]
-    /// The system had no descriptor for a connection.
+    /// Whether the listeners are out of the poller until the next tick, as when the system had no descriptor for a
+    /// connection.
     private var isPaused = false
     private let sockets: ClientSockets
     private var failures = LogLimiter(intervalMilliseconds: 10_000)
@@ -21,7 +22,8 @@ struct Acceptor {
     static var firstToken: UInt64 { .max - 64 }
     /// Limited, so that a flood of connections does not stall the turn.
     private static let acceptsPerTurnMax = 128
-    /// Allowed beyond maxclients, so that a liveness probe does not restart a node for being full.
+    /// How many connections of probes are allowed beyond maxclients, so that a liveness probe does not restart a node
+    /// for being full.
     private static let probesMax = 8
 
     init(_ sockets: ClientSockets, listeners: [Int32]) {
@@ -32,7 +34,8 @@ struct Acceptor {
         if loopIndex == 0 { shared.listeners.withLock { $0 = listeners } }
     }
 
-    /// Level-triggered: pending connections are reported until they are accepted.
+    /// Adds the listeners to the poller. They are level-triggered, so pending connections are reported until they are
+    /// accepted.
     func watch(_ poller: borrowing Poller) throws(SystemError) {
         for (position, listener) in listeners.enumerated() {
             try poller.addLevelTriggered(listener, token: Self.firstToken + UInt64(position))
@@ -69,18 +72,19 @@ struct Acceptor {
         }
     }
 
-    /// `adopt` gets the descriptor and the client id of each connection that stays on this loop, and whether it has a
-    /// `ReservedPlace`.
+    /// Accepts the pending connections of the listener with this token. For each one that stays on this loop, `adopt`
+    /// gets its descriptor, its client id, and whether it has a `ReservedPlace`.
     mutating func accept(_ token: UInt64, _ poller: borrowing Poller, adopt: (Int32, UInt64, Bool) -> Void) {
         // The event may belong to a listener that `replace` has removed since.
         guard token - Self.firstToken < listeners.count else { return }
         accept(from: listeners[Int(token - Self.firstToken)], poller, adopt: adopt)
     }
 
-    /// Whether this loop does the work of the first one.
+    /// Whether this is the second loop, and has to accept because the first one hangs at the disk.
     var isStandingIn: Bool { loopIndex == 1 && shared.counters[0].hangsAtDisk }
 
-    /// Call at each tick while `isStandingIn`. The lock keeps the first loop from closing a listener meanwhile.
+    /// Accepts on the first loop's listeners. Call at each tick while `isStandingIn`. The lock keeps the first loop
+    /// from closing a listener meanwhile.
     mutating func standIn(_ poller: borrowing Poller, adopt: (Int32, UInt64, Bool) -> Void) {
         let shared = shared
         shared.listeners.withLock { for listener in $0 { accept(from: listener, poller, adopt: adopt) } }
@@ -102,10 +106,12 @@ struct Acceptor {
                 return
             }
             LoopCounters.bump(counters.connectionsReceived, 1)
-            // The loop's copy may be older than a CONFIG SET that was answered before this client connected.
+            // Read the shared limits. The loop's own copy may be older than a CONFIG SET that was answered before this
+            // client connected.
             let limits = shared.limits
             if let refusal = refusal(descriptor, limits, descriptorEnd: descriptorEnd) {
-                // A client that has already disconnected has no address, and would look like a remote one.
+                // Count and answer the refusal only if the client is still connected. One that has disconnected has no
+                // address, and would look like a remote one.
                 if !Socket.peerAddress(descriptor).isEmpty {
                     LoopCounters.bump(counters.connectionsRejected, 1)
                     let speaksGRPC = limits.grpcPort != 0 && Socket.localPort(descriptor) == limits.grpcPort

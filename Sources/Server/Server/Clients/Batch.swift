@@ -30,7 +30,8 @@ struct Batch: ~Copyable {
         case largeBulk(length: Int, payloadOffset: Int, available: Int)
     }
 
-    /// A core can have ten to sixteen cache lines in flight, and most entries take two.
+    /// How many commands ahead the entries are prefetched. A core can have ten to sixteen cache lines in flight, and
+    /// most entries take two.
     private static let entriesAhead = 12
 
     private let prepared = UnsafeMutablePointer<Prepared>.allocate(capacity: Limits.batchCommandsMax)
@@ -56,7 +57,7 @@ struct Batch: ~Copyable {
                 loop.sockets.warnings.noteUnread(connection)
                 connection.pointee.closesAfterReply = true
             }
-            // Save memory: thousands of clients may block or subscribe for hours.
+            // Shrink the query buffer to save memory: thousands of clients may block or subscribe for hours.
             if connection.pointee.isSuspended || connection.session.pointee.isSubscribed {
                 connection.pointee.query.shrink(to: 16)
             }
@@ -96,7 +97,8 @@ struct Batch: ~Copyable {
     ) -> (count: Int, stop: Stop) {
         let view = connection.pointee.query.view
         let table = CommandTable.shared
-        // The effect of AUTH must apply to the very next command.
+        // An unauthenticated client's commands are parsed one at a time, because the effect of AUTH must apply to the
+        // very next command.
         let isAuthenticated = connection.session.pointee.isAuthenticated
         var limits = loop.parserLimits
         limits.isAuthenticated = isAuthenticated
@@ -138,7 +140,8 @@ struct Batch: ~Copyable {
         if connection.pointee.arguments[position].block >= 0 { return }
         let key = connection.pointee.arguments.bytes(at: position, in: view)
         let partition = Slots.partition(of: key)
-        // `PartitionLocks` gives all partitions one seed, and the key's own is rarely in the cache yet.
+        // Hash with partition 0, since `PartitionLocks` gives all partitions the same seed, and the key's own partition
+        // is rarely in the CPU cache yet.
         let hash = node.partitions[0].pointee.hash(of: key)
         assert(hash == node.partitions[partition].pointee.hash(of: key), "partitions with different seeds")
         prepared[index].partition = partition
@@ -146,7 +149,8 @@ struct Batch: ~Copyable {
         node.partitions[partition].prefetchState()
     }
 
-    /// Returns whether consecutive commands have the same key.
+    /// Prefetches the table buckets of the batch's keys. Returns whether any two consecutive commands have the same
+    /// key.
     @inline(__always)
     private borrowing func prefetchBuckets(_ count: Int, _ database: Int, _ partitions: PartitionArray) -> Bool {
         var previous: UInt64 = 0
@@ -160,7 +164,8 @@ struct Batch: ~Copyable {
         return isRepeated
     }
 
-    /// Commands on one key may name elements of a large collection, each with cache misses of its own.
+    /// Prefetches the elements that consecutive commands on one key name, because in a large collection each has cache
+    /// misses of its own.
     @inline(never)
     private borrowing func prefetchElements(
         _ count: Int, _ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop
@@ -225,7 +230,7 @@ struct Batch: ~Copyable {
         return true
     }
 
-    /// The slow path, and the command's cost for `CommandLog`.
+    /// Runs a command on the slow path, and records its cost in the `CommandLog`. Returns the result of `runSlowPath`.
     @inline(never)
     private borrowing func runMeasured(
         _ found: Command.Reference?, arguments: Arguments, connection: UnsafeMutablePointer<ClientConnection>,
@@ -278,8 +283,8 @@ struct Batch: ~Copyable {
         let session = connection.session
         let reply = connection.reply
         let unmeasuredBytesMax = loop.node.statistics.commandLog.unmeasuredBytesMax.load(ordering: .relaxed)
-        // A client with a `ReservedPlace` is measured too: that forces the slow path, which limits what such a client
-        // may run.
+        // A client with a `ReservedPlace` is treated like one with a large request: that forces the slow path, which
+        // limits the commands that such a client may run.
         let isMeasured =
             connection.pointee.query.count + connection.pointee.blocks.bytes > unmeasuredBytesMax
             || connection.pointee.reservedPlace != nil

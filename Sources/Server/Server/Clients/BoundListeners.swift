@@ -9,7 +9,7 @@ struct BoundListeners: Sendable {
     private(set) var port = 0
     private let settings: Settings
 
-    /// With `port` 0, the plaintext port is `chosenPort`, or one that the system chooses.
+    /// If no port and no Unix socket is configured, the plaintext port is `chosenPort`; 0 lets the system choose it.
     init(_ settings: Settings, chosenPort: Int = 0) throws(SystemError) {
         self.settings = settings
         let addresses = settings.list(.bind)
@@ -28,7 +28,8 @@ struct BoundListeners: Sendable {
         if servesData { port = Int(Socket.localPort(descriptors[0])) }
     }
 
-    /// Listens as `new` says, or else again as before. The caller closes the former descriptors.
+    /// Moves the listeners to the addresses and ports of `new`. If that fails, it tries to listen as before, and
+    /// returns the error. The former descriptors are shut down, and the caller must close them.
     mutating func move(to new: Settings) -> SystemError? {
         // The old and the new addresses may overlap. This frees the port, while the accepting loop still has the descriptor.
         for descriptor in descriptors { Socket.shutdown(descriptor) }

@@ -60,7 +60,8 @@ struct ClientConnection: ~Copyable {
     var unanswered = UnansweredRequests()
     /// Nil unless the client was admitted beyond maxclients.
     var reservedPlace: ReservedPlace?
-    /// The generation of the keyspaces when the latest command was first routed.
+    /// The generation of the node's strong keyspaces when the latest command was first routed. A later generation shows
+    /// that a conversion may have moved keys meanwhile.
     var routedGeneration: UInt64 = 0
     /// Since when the pending output has exceeded the soft limit; 0 while it does not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
@@ -75,7 +76,8 @@ struct ClientConnection: ~Copyable {
     var deadlinePosition: Int?
     /// Under CLIENT REPLY, the start of a waiting command's unwanted reply. The output is truncated to this mark.
     var unwantedReplies: ReplyWriter.Mark?
-    /// Answers still outstanding from EXEC, and the reply bytes that follow the current one.
+    /// The commands of an EXEC that the loop still has to answer, in order. `deferredBytes` is the part of the EXEC's
+    /// reply that follows the answer now awaited.
     var deferredRequests: [OrderedRequest] = []
     var deferredBytes: [UInt8] = []
     /// Created for the first command with the consistency `quorum`.
@@ -91,12 +93,14 @@ struct ClientConnection: ~Copyable {
     var mayHaveInput = false
     /// The connection waits in the loop's `UploadQueue`, and is not read meanwhile.
     var awaitsMemory = false
-    /// The connection is in the `Scheduler`'s list `ready`, or for `isScheduled` in its list `scheduled`.
+    /// The connection is in the `Scheduler`'s list `ready`. `isScheduled`, below, says the same of the list
+    /// `scheduled`.
     var isReady = false
     /// The client has sent some command that depends on the keys.
     var hasUsedData = false
     var isScheduled = false
-    /// A slot that was closed and reused in one turn is scheduled twice, and its output must not be sent twice.
+    /// The connection's output is in the current `TransferBatch`. A slot that was closed and reused in one turn is
+    /// scheduled twice, and this flag keeps its output from being sent twice.
     var isInSendBatch = false
     /// The backlog's end when the latest reply was made. A reply that awaits a sync is sent once the log is durable up
     /// to there.
@@ -122,7 +126,8 @@ struct ClientConnection: ~Copyable {
     static let noSocket: Int32 = -1
     static let queryBytesKept = 16 * 1024
     static var receiveBytesMin: Int { 16 * 1024 }
-    /// Buffers up to this size are normal for any client, and count as the cost of maxclients.
+    /// The size up to which a client's buffers are normal. Larger ones are counted as large, and freed once they are
+    /// empty.
     static let uncountedBytes = 64 * 1024
 
     init(
@@ -201,7 +206,8 @@ struct ClientConnection: ~Copyable {
         closesAfterReply = true
     }
 
-    /// Whether it holds more input than an ordinary request has.
+    /// Whether a large request is arriving: the query buffer exceeds `queryBytesKept`, or an argument has its own
+    /// block.
     @inline(__always)
     var isUploading: Bool { query.count > Self.queryBytesKept || !blocks.isEmpty && refusal == nil }
 
@@ -214,7 +220,7 @@ struct ClientConnection: ~Copyable {
         session.pointee.hasNeverAuthenticated && reply.pointee.outputBytes > Limits.replyBytesMaxUnauthenticated
     }
 
-    /// MONITOR sends unsolicited output, like a subscription.
+    /// The output limit for this client. A monitor gets that of subscribers, because its output is unsolicited too.
     func outputLimit(_ limits: OutputLimits) -> OutputLimits.Limit {
         session.pointee.isMonitor || session.pointee.isSubscribed ? limits.pubsub : limits.normal
     }
@@ -274,7 +280,7 @@ extension UnsafeMutablePointer<ClientConnection> {
 }
 
 extension ClientConnection {
-    /// For CLIENT LIST.
+    /// Records the command for CLIENT LIST, counts it, and sets `hasUsedData` if it may depend on the keys.
     @inline(__always)
     mutating func noteCommand(_ command: Command.Reference) {
         lastCommand = command

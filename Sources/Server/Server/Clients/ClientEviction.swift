@@ -21,7 +21,8 @@ struct ClientEviction {
         own = shared.counters[loopIndex]
     }
 
-    /// The client that this loop has to close now, and its charge.
+    /// The client that this loop has to close now, and the bytes charged to it. Nil if the clients are within
+    /// `bytesMax`, or if another loop has a larger client or has not counted yet; such loops are woken.
     mutating func nextVictim(among connections: ConnectionTable, bytesMax: Int) -> (slot: Int, bytes: Int)? {
         guard exceeds(bytesMax), case let largest = recount(connections), exceeds(bytesMax) else {
             own.largestEvictableBytes.store(-1, ordering: .relaxed)
@@ -61,7 +62,8 @@ struct ClientEviction {
 }
 
 extension ClientConnection {
-    /// Beyond `memoryBytes`: the stored values that unsent replies keep alive, and what the client has registered.
+    /// The bytes that count toward `maxmemory-clients`: `memoryBytes`, the stored values that unsent replies keep
+    /// alive, deferred pushes, subscriptions, watched keys and tracking prefixes.
     var chargedBytes: Int {
         let shared = max(reply.pointee.outputBytes - reply.pointee.buffer.count, 0)
         let prefixes = session.pointee.tracking?.prefixes.reduce(0) { $0 + $1.count + Session.registrationBytes } ?? 0

@@ -12,7 +12,8 @@ extension ClientSockets {
     private static var turnBytesMax: Int { 256 * 1024 }
     private static var firstReceiveBytesMin: Int { 1024 }
 
-    /// Returns false if the event needs more than a read into the query buffer.
+    /// Adds a read of the event's client socket to `transfers`. Returns false, and adds nothing, if the batch is full
+    /// or the event needs more than a plain read into the query buffer.
     @inline(__always)
     func addReceive(for event: PollEvent, to transfers: TransferBatch) -> Bool {
         guard event.token < DirectLinkTable.firstToken, event.isReadable, !event.isClosed, !transfers.isFull,
@@ -36,8 +37,8 @@ extension ClientSockets {
                 && !connection.pointee.isBackpressured
     }
 
-    /// Reads until the socket is drained or the connection's share of the turn is used up. With `firstResult`, a batch
-    /// has made the first read. Returns false at the end of the input.
+    /// Reads until the socket is drained or the connection's share of the turn is used up. `firstResult` is the result
+    /// of the first read, if a `TransferBatch` has already made it. Returns false at the end of the input.
     @inline(__always) @discardableResult
     func receive(_ connection: UnsafeMutablePointer<ClientConnection>, firstResult: Int? = nil) -> Bool {
         if connection.pointee.handshake != nil { return true }

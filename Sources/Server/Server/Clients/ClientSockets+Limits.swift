@@ -25,7 +25,8 @@ extension ClientSockets {
         return waiting > Self.replyBytesMax && connection.pointee.query.count < waiting && !scheduler.isStopping
     }
 
-    /// Call after sending replies. The client's requests resume in the next turn.
+    /// Ends the client's backpressure if enough of its replies have been sent; its requests then resume in the next
+    /// turn. Call after sending replies.
     @inline(__always)
     func endRest(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard connection.pointee.isBackpressured, !mustSendFirst(connection) else { return }
@@ -127,7 +128,8 @@ extension ClientSockets {
         }
     }
 
-    /// Each client may have one large reply, so their sum is limited here. The other loops see to their own clients.
+    /// Closes the client of this loop that holds the most memory among those with unsent replies, unless together they
+    /// hold little, or no other client holds any. Each client may have one large reply, so their sum needs a limit.
     @inline(never)
     private func closeSlowestReader() {
         // The memory may be that of unfinished requests, or of another loop's clients. A buffer counts in full, although
@@ -146,7 +148,8 @@ extension ClientSockets {
         scheduler.closeLater(largest)
     }
 
-    /// Called by the tick, because a client that neither reads nor sends causes no event.
+    /// Closes the clients that have been over their soft output limit for too long. Called by the tick, because a
+    /// client that neither reads nor sends causes no event.
     func closeUnread() {
         guard exchange(&hasClientOverSoftLimit, with: false) else { return }
         for case let connection? in connections.slots {

@@ -12,7 +12,8 @@ import Synchronization
 
 extension ClientSockets {
     private static var batchedBytesMax: Int { 64 * 1024 }
-    /// A burst of messages to many subscribers is sent in parts of this size.
+    /// A burst of messages to many subscribers is sent whenever this many bytes have collected, for all of them
+    /// together.
     private static var pushedBytesMax: Int { workLimit(2 << 20, small: 256) }
     /// The most output sent to one connection per turn.
     private static var turnBytesMax: Int { 256 * 1024 }
@@ -148,8 +149,9 @@ extension ClientSockets {
             }
             noteSent(bytes: sent, to: connection)
             total += sent
-            // Make a fast reader of a large reply yield to others. Remember it, as the socket will not report again.
-            // While memory is short, it is more urgent to learn whether the client reads.
+            // Make a fast reader of a large reply yield to others, and queue it, as the poller will not report its
+            // socket again. While client memory is over its limit, send more first, to learn sooner whether the client
+            // reads at all.
             if total >= Self.turnBytesMax, output.pointee.hasOutput,
                 total >= 32 * Self.turnBytesMax || !node.memory.areClientsOverLimit
             {

@@ -54,7 +54,8 @@ extension ClientSockets {
             || isHeld(admitted)
     }
 
-    /// Call at the end of a turn in which clients wait.
+    /// Resumes reading the clients in `uploads`: one large request at a time while client memory is short, and
+    /// otherwise all. Call at the end of a turn in which that queue is not empty.
     @inline(never)
     func continueUploads() {
         if let client = uploads.admitted?.client {
@@ -97,6 +98,7 @@ extension ClientSockets {
             && !connection.pointee.isAwaitingSync
     }
 
+    /// While client memory is over its limit and uploads wait, closes the clients that have stalled in a large request.
     /// Called by the tick.
     func closeStalledUploads() {
         guard !uploads.isEmpty, node.memory.areClientsOverLimit else { return }

@@ -18,7 +18,7 @@ final class ClientSockets {
     let connections = ConnectionTable()
     let scheduler: Scheduler
     let counters: LoopCounters
-    /// A client's reply waits for the others of its batch, so a batch is small.
+    /// Batches the socket calls of a turn. A client's reply waits for the others of its batch, so a batch is small.
     let transfers = TransferBatch(capacity: 64)
     var limits: ConnectionLimits
     /// Replies are sent only once everything that they may reveal is durable. Updated once per turn.
@@ -31,7 +31,8 @@ final class ClientSockets {
     var pushedBytes = 0
     var census = ClientCensus()
     var warnings: ClientWarnings
-    /// The members of `logins` that have requests, or a step of their TLS handshake.
+    /// The clients that have not logged in, and wait for the loop to run their requests or a step of their TLS
+    /// handshake.
     var strangers = StrangerQueue<ClientAddress>()
     var logins: LoginPool
     /// The clients with a `ReservedPlace`. The tick removes those that no longer have one.

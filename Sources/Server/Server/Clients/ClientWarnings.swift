@@ -22,7 +22,8 @@ struct ClientWarnings {
         self.health = health
     }
 
-    /// `reason` is the short form of the error that the client got.
+    /// Logs a refused connection. `reason` is the short form of the error that the client got. With `isFinding`, the
+    /// refusal is also reported to the health monitor.
     mutating func noteRefused(_ reason: StaticString, address: String, clientsMax: Int, isFinding: Bool = true) {
         let failure = ConnectionFailure(reason: "\(reason)", address: address)
         if isFinding { health.activity.withLock { $0.open.refusals.add(failure) } }
@@ -43,7 +44,8 @@ struct ClientWarnings {
             "more connections refused", ["count": .number(refused), "hint": "see the last refusal for the reason"])
     }
 
-    /// `limit` is nil for the fixed limit of unauthenticated clients.
+    /// Logs that a client is closed for exceeding the option `limit`, and reports that to the health monitor. `limit`
+    /// is nil for the fixed limit of unauthenticated clients, which is only logged.
     mutating func noteClosed(
         _ connection: UnsafeMutablePointer<ClientConnection>, _ reason: StaticString, bytes: Int, limit: Option?
     ) {

@@ -90,7 +90,7 @@ extension EventLoop {
         return true
     }
 
-    /// Returns false unless the client is connected to the Sentinel port.
+    /// Answers the command as a Sentinel would, if the client came through the Sentinel port. Returns whether it did.
     private func answersAsSentinel(
         _ found: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
     ) -> Bool {
@@ -132,8 +132,8 @@ extension EventLoop {
         return true
     }
 
-    /// Decides where a command runs. One that `isRepeated` was accepted before, so it keeps waiting where a new one
-    /// gets BUSY.
+    /// Decides where a command runs. `isRepeated` means that the command was accepted before, so it keeps waiting for a
+    /// slow script where a new command would get BUSY.
     func route(
         _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>,
         isRepeated: Bool = false
@@ -248,7 +248,8 @@ extension EventLoop {
             && connection.pointee.hosted == nil && connection.pointee.unwantedReplies == nil
     }
 
-    /// Puts the command of a suspended client back in front of its input.
+    /// Puts the command of a suspended client back in front of its input. A client that does not speak RESP gets
+    /// TRYAGAIN instead.
     func runAgain(_ words: [[UInt8]], _ connection: UnsafeMutablePointer<ClientConnection>) {
         probe("a listing starts again after a conversion")
         guard connection.pointee.clientProtocol == nil else {
@@ -281,7 +282,8 @@ extension EventLoop {
         executeReady()
     }
 
-    /// The walk of a client that has not logged in, as for /metrics, advances only `inSliceOfStrangers`.
+    /// Advances a scan by one slice if it can, and replies when it is done. `kept` holds the scan's command. The scan
+    /// of a client that has not logged in, as for /metrics, is postponed unless `inSliceOfStrangers` is set.
     func continueWalk(
         _ walk: Walk, of kept: Transaction, _ connection: UnsafeMutablePointer<ClientConnection>,
         inSliceOfStrangers: Bool = false
@@ -301,7 +303,7 @@ extension EventLoop {
                 bytes: connection.pointee.unsentBytes - before, command, arguments, connection.session.pointee,
                 nowMilliseconds: executor.context.pointee.nowMilliseconds)
         }
-        // The scan's reply waits until all that the scan wrote, in earlier turns too, or read is durable.
+        // The scan's reply waits until everything that the scan has read or written, in earlier turns too, is durable.
         if kept.hasWrites || sockets.readsAwaitDisk(connection) {
             connection.pointee.replyPosition = node.backlog.end
         }

@@ -54,7 +54,8 @@ extension EventLoop {
         }
     }
 
-    /// Call after running this client's commands.
+    /// If a command has spent quota tokens that must be durable first, makes the client's reply wait for the log. Call
+    /// after running this client's commands.
     @inline(__always)
     func noteSpending(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard executor.context.pointee.quotas.needsDisk else { return }

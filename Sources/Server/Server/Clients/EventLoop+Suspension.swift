@@ -13,7 +13,8 @@ extension EventLoop {
         }
     }
 
-    /// Continues a client after its trigger or its deadline.
+    /// Checks a suspended client after its trigger or, if `isOverdue`, its deadline, and resumes it if its wait is
+    /// over.
     func review(_ connection: UnsafeMutablePointer<ClientConnection>, isOverdue: Bool) {
         switch connection.pointee.suspension {
         case .admission: resume(connection)

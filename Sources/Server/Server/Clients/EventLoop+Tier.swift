@@ -19,7 +19,8 @@ struct ColdReads {
 }
 
 extension EventLoop {
-    /// Suspends the client if the command, which may run here, needs values that it has not fetched.
+    /// Suspends the client if its command, already routed to run here, needs values from the tier that have not been
+    /// fetched. Returns whether it did.
     @inline(never)
     func awaitsColdValues(
         of command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>
@@ -57,7 +58,8 @@ extension EventLoop {
         connection.pointee.coldReads.wanted = request
     }
 
-    /// Call when a connection has run all that it can for now.
+    /// Starts the fetch that the client's next command waits for, or releases the fetch of commands that have run. Call
+    /// when a connection has run all that it can for now.
     @inline(never)
     func updateColdReads(of connection: UnsafeMutablePointer<ClientConnection>) {
         if let request = connection.pointee.coldReads.wanted.take() {
@@ -66,7 +68,7 @@ extension EventLoop {
             // Values that are read repeatedly stay in memory.
             return executor.spillIfPressed()
         }
-        // The command may still have to wait for something else.
+        // Keep the fetch while its command has not run: the command may still be waiting for something else.
         if !connection.pointee.coldReads.hasWaited { connection.pointee.coldReads.fetch = nil }
     }
 

@@ -23,7 +23,7 @@ struct PeerWait {
         count(on: node) >= request.peerCount && (!request.waitsForDisk || node.isOnDisk(position))
     }
 
-    /// On success or timeout.
+    /// Writes the reply with the current number of acknowledgements, whether the wait succeeded or timed out.
     func reply(to connection: UnsafeMutablePointer<ClientConnection>, on node: Node) {
         connection.reply.pointee.acknowledged(request.kind, peers: count(on: node), isOnDisk: node.isOnDisk(position))
     }

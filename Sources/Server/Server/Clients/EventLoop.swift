@@ -42,12 +42,12 @@ final class EventLoop {
     var blocked = BlockedClients()
     var subscribers: Subscribers
     var caches: ClientCaches
-    /// The log or the tier cannot accept this turn's writes, or they are throttled.
+    /// Client writes wait in this turn, because of the log, the tier, `WriteThrottle` or memory pressure.
     var holdsWrites = false
     /// Memory pressure is the only reason for `holdsWrites`, so eviction continues.
     private var awaitsOnlyMemory = false
     let hasTier: Bool
-    /// The end of the pause of `WriteThrottle` that this loop has seen.
+    /// The end of the `WriteThrottle` pause that this loop last saw; `.max` if there is none.
     private var throttledUntilMilliseconds = Int64.max
     var reservations = Reservations()
     var upkeep: Upkeep
@@ -235,7 +235,8 @@ final class EventLoop {
 
     @inline(__always)
     func receive(_ connection: UnsafeMutablePointer<ClientConnection>, firstResult: Int? = nil) {
-        // The awaited event may never happen, and the client would not read the reply.
+        // A blocked client whose input has ended stops waiting: its event may never happen, and it would not read the
+        // reply.
         if !sockets.receive(connection, firstResult: firstResult) { abandonWait(connection) }
     }
 
@@ -338,7 +339,7 @@ final class EventLoop {
         connection.pointee.countMemory(on: node)
     }
 
-    /// `changed` are the slots whose memory may have grown.
+    /// Closes this loop's clients as `maxmemory-clients` demands. `changed` are the slots whose memory may have grown.
     func evictClients(changed: some Sequence<Int>) {
         for slot in changed { eviction.charge(slot, connections[slot]) }
         while let (slot, bytes) = eviction.nextVictim(among: connections, bytesMax: limits.clientBytesMax),

@@ -7,9 +7,10 @@ import A2Replication
 import A2Strong
 
 enum LoopMessage: Sendable {
-    /// A connection that another loop has accepted.
+    /// A connection that another loop has accepted. `isInReserve` means that it was admitted beyond maxclients.
     case adopt(descriptor: Int32, client: UInt64, isInReserve: Bool)
-    /// A connection from this process, for `UserRegistry.replicaReader`.
+    /// A connection on which this process itself reads strong keys for a Redis replica, as
+    /// `UserRegistry.replicaReader`.
     case adoptReader(descriptor: Int32, client: UInt64)
     /// Another thread has a request for the owner of a keyspace.
     case ownerCall(OwnerCall, reply: Mailbox<[UInt8]?>)

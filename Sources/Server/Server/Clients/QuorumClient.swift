@@ -40,10 +40,12 @@ final class QuorumClient {
     private let scheduler: Scheduler
     private let shared: ProcessState
     private var timeoutMilliseconds: Int64 = 0
-    /// A catch-up does not serve the commands of another consistency.
+    /// The consistency of the client's current command. A change discards the latest catch-up, which was made for
+    /// another.
     var consistency = Consistency.quorum { didSet { if consistency != oldValue { lastCommand = 0 } } }
     private var stage = Stage.idle
-    /// The latest catch-up, and the `ClientConnection.commandCount` after the last command that it serves.
+    /// The outcome of the latest catch-up. `lastCommand` is the `ClientConnection.commandCount` after the last command
+    /// that this catch-up serves; 0 if it serves none.
     private var caughtUp = QuorumOutcome(isReached: false)
     private var lastCommand = 0
     /// The writes that have run, and whose acknowledgements have not been requested from the other holders yet.
@@ -52,7 +54,8 @@ final class QuorumClient {
     private(set) var reply: [UInt8] = []
     /// Where the rest of these replies begins in the connection's writer. Nil while none is expected.
     var mark: ReplyWriter.Mark?
-    /// The writer's `outputBytes` at that mark, and before the latest command. Valid until output is sent.
+    /// The `outputBytes` of the connection's writer at `mark`. `commandStartBytes` is the same count before the latest
+    /// command. Both are valid only until output is sent.
     private var markBytes = 0
     private var commandStartBytes = 0
 
@@ -66,7 +69,8 @@ final class QuorumClient {
 
     // MARK: Before a command
 
-    /// Returns nil if the command has to wait and be routed again.
+    /// Applies the quorum's waits to a routed command. Returns the route to follow, or nil if the command has to wait
+    /// and be routed again.
     @inline(never)
     func follow(
         _ route: Route, command: Command.Reference?, arguments: Arguments,
@@ -121,7 +125,8 @@ final class QuorumClient {
         return .run
     }
 
-    /// While `isAboutToAsk`, call for each further command that has arrived, in order.
+    /// Extends the coming catch-up to one more command, which uses `partitions`. While `isAboutToAsk`, call it for each
+    /// further command that has arrived, in order.
     func expectCommand(in partitions: PartitionSet) {
         guard case .aboutToAsk(let scope, let upcoming) = stage else { return }
         stage = .aboutToAsk(scope, upcoming: upcoming.union(partitions))
@@ -169,7 +174,8 @@ final class QuorumClient {
         if case .running = stage { mark = writer.pointee.mark }
     }
 
-    /// Call when the loop turns to another client, before any output is sent.
+    /// Sends the pending request to the peer thread: a catch-up, or a wait for copies of the writes. Call when the loop
+    /// turns to another client, before any output is sent.
     func endRun() {
         switch stage {
         case .aboutToAsk(let scope, let upcoming):
@@ -180,7 +186,8 @@ final class QuorumClient {
         }
     }
 
-    /// Takes the replies out of the client's output. False if there are none, or the client is being disconnected.
+    /// Moves the replies after `mark` from the client's output to `reply`. Returns false, and forgets the pending
+    /// writes, if there is no mark or the client is being disconnected.
     private func keepReplies() -> Bool {
         let writer = connection.reply
         guard let start = mark.take(), !writer.pointee.hasOverflowed else {
@@ -219,7 +226,8 @@ final class QuorumClient {
         shared.peers.mailbox.post(.quorum(request, connection.session.pointee.place))
     }
 
-    /// The loop resumes the client after this.
+    /// Applies the peer thread's answer: it admits or refuses the command after a catch-up, and releases the kept
+    /// replies after writes. The caller must then resume the client.
     func take(_ outcome: QuorumOutcome) {
         if case .catchingUp(let scope) = stage {
             stage = outcome.isReached ? .admitted(scope) : .refused

@@ -14,7 +14,7 @@ struct ReplyCollector: ~Copyable {
 
     var memoryBytes: Int { unparsed.capacity }
 
-    /// Empties the writer, and passes on each complete reply. False if they are too large.
+    /// Empties the writer, and calls `each` with every complete reply. False if the replies are too large or malformed.
     mutating func take(from writer: inout ReplyWriter, _ each: (ReplyValue) -> Void) -> Bool {
         replyBytes += writer.outputBytes
         guard !writer.hasOverflowed, replyBytes <= Self.replyBytesMax else { return false }

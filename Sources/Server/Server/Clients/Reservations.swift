@@ -55,7 +55,8 @@ final class PartitionReserver: Sendable {
         wakeUp = try WakeUp()
     }
 
-    /// Returns when all loops have acknowledged, or after the timeout. Once the process is stopping they no longer do.
+    /// Tells the loops to avoid `partitions`; nil ends the reservation. Returns when all loops have acknowledged, or
+    /// after `patienceMilliseconds` unless that is negative. Loops no longer acknowledge once the process is stopping.
     func reserve(_ partitions: PartitionSet?, at mailboxes: [Mailbox<LoopMessage>], patienceMilliseconds: Int = -1) {
         awaited.add(mailboxes.count, ordering: .relaxed)
         for mailbox in mailboxes { mailbox.post(.reserve(partitions, self)) }

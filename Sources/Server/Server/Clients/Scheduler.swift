@@ -43,7 +43,7 @@ final class Scheduler {
     @inline(__always)
     var hasLeftovers: Bool { !drained.isEmpty || !unread.isEmpty || !unsent.isEmpty }
 
-    /// The loop must not sleep.
+    /// Whether the loop has work that it can do now, so that it must not sleep.
     @inline(__always)
     var hasWork: Bool {
         !ready.isEmpty || !scheduled.isEmpty || hasLeftovers || !pushed.isEmpty || isAwaited(.turn) && !areWalksHeld
@@ -101,7 +101,8 @@ final class Scheduler {
 
     // MARK: Taking work
 
-    /// Includes the slots that `execute` makes ready. Once it returns false, the rest is left for later.
+    /// Calls `execute` for each ready slot, including those that become ready meanwhile. If it returns false, the slots
+    /// after the current one stay in the list.
     @inline(__always)
     func takeReady(_ execute: (Int) -> Bool) {
         var position = 0
@@ -148,7 +149,7 @@ final class Scheduler {
 
     func takeClosing() -> [Int] { exchange(&closing, with: []) }
 
-    /// The connection is being closed, and another may get its slot.
+    /// Removes a connection that is being closed from the lists, because another connection may get its slot.
     func remove(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let slot = connection.slot
         endSuspension(of: connection)
@@ -202,7 +203,7 @@ final class Scheduler {
     @inline(__always)
     var nextDeadlineMilliseconds: Int64 { deadlines.entries.first?.milliseconds ?? .max }
 
-    /// A connection whose deadline has passed. It stays suspended.
+    /// Removes the earliest deadline if it has passed, and returns its connection, which stays suspended.
     @inline(__always)
     func takeOverdue() -> UnsafeMutablePointer<ClientConnection>? {
         guard let first = deadlines.entries.first, first.milliseconds <= nowMilliseconds else { return nil }

@@ -7,8 +7,8 @@ import A2Execution
 import A2NodeState
 
 enum Suspension {
-    /// The command has not started, and is routed again: see `WaitReason`. A client that has guessed passwords
-    /// waits without a cause, since the node is not at fault.
+    /// The command has not started, and will be routed again: see `WaitReason`. The cause is nil for a client that is
+    /// delayed after wrong passwords, since the node is not at fault.
     case admission(WaitCause?)
     /// Another thread completes its `PendingReply`, or runs its script.
     case thread
@@ -30,7 +30,7 @@ enum Suspension {
     case tokens(Transaction, changeCount: UInt64, untilMilliseconds: Int64)
     /// The peer thread has a `QuorumRequest` of the client.
     case quorum(hasWritten: Bool)
-    /// The `RemoteSession` has a batch of the client.
+    /// The client waits for a batch of commands that the `RemoteSession` has forwarded.
     case remote(isBlocked: Bool)
 
     /// An event after which the loop reviews all clients that wait for it.

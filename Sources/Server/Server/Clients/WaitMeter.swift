@@ -83,7 +83,7 @@ struct WaitMeter {
         health.activity.withLock { $0.open.longWaits.add(cause, count: count) }
     }
 
-    /// Nil unless an application's request is waiting on this connection.
+    /// The duration and cause of the delay of an application's request on this connection; nil if none is delayed.
     func wait(of connection: UnsafeMutablePointer<ClientConnection>) -> OldestWait? {
         let waiting = connection.pointee.unanswered
         guard waiting.sinceTicks != 0, connection.pointee.isSuspended || connection.pointee.isAwaitingSync else {

@@ -22,7 +22,8 @@ struct CallLogins {
     /// occupy.
     var isChecking: Bool { checkedGeneration != nil }
 
-    /// `certified` is the user that the client's certificate names.
+    /// The user of a call with this `authorization` metadata, or the command that must check its password first.
+    /// `certified` is the user that the client's certificate names, if any; it applies to calls without that metadata.
     mutating func verdict(
         on authorization: [UInt8]?, certified: @autoclosure () -> [UInt8]?, _ users: UserRegistry
     ) throws(CallStatus) -> Verdict {
@@ -44,7 +45,8 @@ struct CallLogins {
 
     mutating func beginCheck() { checkedGeneration = generation }
 
-    /// `user` is nil if the check has failed or was given up.
+    /// Ends the pending password check, and remembers `user` unless a user was edited meanwhile. `user` is nil if the
+    /// check has failed or was given up.
     mutating func endCheck(of authorization: [UInt8]?, user: User?) {
         if checkedGeneration.take() == generation, let user { remember(user, for: authorization) }
     }

@@ -86,8 +86,8 @@ final class CallRunner: SocketlessClient, ClientProtocol {
         return try body(replies)
     }
 
-    /// The client is closed, which drops the commands that have not run. One that is under way ends first, so that
-    /// cancelling calls cannot pile up work.
+    /// Drops the commands that have not run, and closes the runner's client. A command that is under way ends first, so
+    /// that cancelling calls cannot pile up work.
     func retire() {
         call = nil
         commands = CommandQueue()
@@ -97,7 +97,7 @@ final class CallRunner: SocketlessClient, ClientProtocol {
         if owner != nil, client.pointee.isSuspended { isRetired = true } else { scheduler.closeAfterReply(client) }
     }
 
-    /// The owner is being closed, so the client is closed at once.
+    /// Like `retire`, but closes the runner's client at once, because its `GRPCConnection` is being closed.
     func abandon() {
         owner = nil
         retire()

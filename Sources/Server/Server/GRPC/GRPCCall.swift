@@ -19,7 +19,7 @@ final class GRPCCall: HTTP2Stream {
     /// the stage.
     var plan: CallPlan?
     private(set) var head = CallHead()
-    /// Runs its commands, or checks its password if the stage is not `runs`.
+    /// The runner of the call's commands. If the stage is not `runs`, the runner is checking the call's password.
     var runner: CallRunner?
     /// The call's password has been accepted, so it may hold more memory.
     var isAuthenticated = false

@@ -264,7 +264,7 @@ final class GRPCConnection: ProtocolDriver {
         return true
     }
 
-    /// Nil while its password is being checked, or waits for that.
+    /// The user as whom the call runs. Nil if its password must be checked first; the check is then started or queued.
     private func authenticate(_ call: GRPCCall, _ execute: Execute) throws(CallStatus) -> User? {
         let users = node.users
         var certified: [UInt8]? {
@@ -340,7 +340,8 @@ final class GRPCConnection: ProtocolDriver {
         return true
     }
 
-    /// Calls that waited may all end at once, whatever the backlog. A small response is never dropped.
+    /// Drops the call's response and throws if the connection's unread responses would exceed their limit. That can
+    /// happen despite `backlogBytesMax`, because waiting calls may all end at once. A small response is never dropped.
     private func checkResponse(of call: GRPCCall) throws(CallStatus) {
         guard call.outgoing.count > ClientConnection.uncountedBytes else { return }
         let hardBytes = limits.output.normal.hardBytes

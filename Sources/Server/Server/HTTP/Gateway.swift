@@ -17,7 +17,8 @@ struct HTTPRoute {
     var onlyReads = false
     let respond: ([ReplyValue]) -> HTTPResponse
 
-    /// The same route, whose response also has a session token in this field.
+    /// This route with A2.TOKEN appended, so that its response has a session token in the header `field`. A route that
+    /// does not run as the client's user is returned unchanged.
     func returningToken(in field: String) -> HTTPRoute {
         guard access == .permittedUser else { return self }
         return HTTPRoute(opening: opening, commands: commands + [words("A2.TOKEN")]) { replies in
@@ -141,7 +142,8 @@ enum Gateway {
         }
     }
 
-    /// crkv's paths, for users who may read the configuration.
+    /// The route of a report such as /stats, at the path that crkv has for it: `document` converts the reply of
+    /// `command`. It first runs CONFIG GET, so that only users who may read the configuration get the report.
     private static func report(_ command: [[UInt8]], _ document: @escaping (ReplyValue) -> JSONValue) -> HTTPRoute {
         HTTPRoute(opening: words("CONFIG", "GET", "port"), commands: [command], onlyReads: true) { replies in
             if isError(replies[0]) { return HTTPResponse(.forbidden, ReplyJSON().outcome(replies[0])) }

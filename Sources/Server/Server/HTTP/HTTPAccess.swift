@@ -9,7 +9,7 @@ extension HTTPRequest {
         let host = fields["host"] ?? ""
         let origins = ["http://" + host, "https://" + host]
         let isOwnOrigin = fields["origin"].map(origins.contains) ?? true
-        // An image has no Origin, and neither has a form in an old browser.
+        // Check the Referer too: the request for an image has no Origin, and neither has a form in an old browser.
         let isOwnPage = fields["referer"].map { page in origins.contains { page.hasPrefix($0 + "/") } } ?? true
         guard isOwnOrigin, isOwnPage, fields["sec-fetch-site"].map(["same-origin", "none"].contains) ?? true else {
             throw HTTPResponse(.forbidden, error: "cross-origin requests are refused")
@@ -40,7 +40,7 @@ extension UserRegistry {
             let token = parts[0].lowercased() == "basic" ? Base64.decoded(String(parts[1])) : Array(parts[1].utf8)
         else { return (standard.name, standard, nil) }
         if let colon = token.firstIndex(of: UInt8(ascii: ":")) {
-            // Otherwise the colon is part of the default user's password.
+            // If no user has the name before the colon, the colon may be part of the default user's password.
             if let named = colon == 0 ? standard : self[Array(token[..<colon])] {
                 return (named.name, named, Array(token[(colon + 1)...]))
             }

@@ -36,7 +36,7 @@ final class HTTPProtocol: ClientProtocol {
     private var bodyBytes = 0
     private var closes = true
     private var wantsBody = true
-    /// The size of `output` when it was last looked at.
+    /// The size of `output` at the last `noteSending`, which detects from a change that the client is reading.
     private var unsentBytes = 0
     /// On the monotonic clock.
     private var deadlineMilliseconds = SystemClock.monotonicMilliseconds + HTTPProtocol.requestMillisecondsMax

@@ -1,4 +1,5 @@
-/// Sends the invalidations of CLIENT TRACKING to one loop's clients, and to the origins of its hosted ones.
+/// Sends the invalidations of CLIENT TRACKING to one loop's clients. Those for a hosted client go to the node that
+/// forwards its commands.
 import A2Base
 import A2Commands
 import A2Execution
@@ -20,7 +21,7 @@ struct ClientCaches {
     private let connections: ConnectionTable
     private let sockets: ClientSockets
     private let routing: LoopRouting
-    /// The keys of one prefix share a message.
+    /// The written keys that BCAST clients have not been sent yet. The keys of one client and prefix share a message.
     private var broadcasts: [Broadcast: Set<[UInt8]>] = [:]
 
     init(_ sockets: ClientSockets, _ routing: LoopRouting) {
@@ -30,7 +31,8 @@ struct ClientCaches {
         self.routing = routing
     }
 
-    /// With a `prefix` of BCAST, the message waits for `sendBroadcasts`.
+    /// Invalidates a written key for a tracking client. `prefix` is the BCAST prefix that the key matched, and the
+    /// message then waits for `sendBroadcasts`; it is nil for a key that the client has read.
     mutating func noteWrite(to key: [UInt8], prefix: [UInt8]?, isStrong: Bool, for client: ClientAddress) {
         guard let connection = connections[client] else { return }
         guard let prefix else {
@@ -47,7 +49,8 @@ struct ClientCaches {
         }
     }
 
-    /// After a change of routes, the origins of hosted clients invalidate their caches themselves.
+    /// Invalidates the whole cache of each tracking client of this loop. Hosted clients are left out by default,
+    /// because after a change of routes the nodes that forward their commands invalidate those caches themselves.
     func invalidateAll(includesHosted: Bool = false) {
         guard includesHosted || node.listeners.tracking.clientCount > 0 else { return }
         for case let connection? in connections.slots
@@ -56,7 +59,8 @@ struct ClientCaches {
         }
     }
 
-    /// BCAST reports a write to spread data from the key's home, and one to a strong key from the client's node.
+    /// Whether this node reports a write of `key` to this BCAST client. A write to spread data is reported by the key's
+    /// home, and one to a strong key by the node to which the client is connected.
     private func hearsLocalWrite(_ connection: UnsafeMutablePointer<ClientConnection>, to key: [UInt8], isStrong: Bool)
         -> Bool
     {
@@ -65,7 +69,7 @@ struct ClientCaches {
             || routing.homes.isRead(key, on: .loopback)
     }
 
-    /// Nil means all keys.
+    /// Sends a tracking client, or the target of its REDIRECT, an invalidation of `keys`; nil invalidates all keys.
     func invalidate(_ keys: [[UInt8]]?, for client: ClientAddress) {
         guard let connection = connections[client], let tracking = connection.session.pointee.tracking else { return }
         if let client = connection.pointee.hosted {

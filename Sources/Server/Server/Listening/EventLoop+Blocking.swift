@@ -9,7 +9,7 @@ import A2Remote
 import Synchronization
 
 struct BlockedClients {
-    /// Includes clients that disconnected while another thread was serving them.
+    /// The number of blocked clients, including those that disconnected while another thread was serving them.
     var count = 0
     /// Served but disconnected: their elements are pushed back as soon as the node accepts writes.
     var unreached: [Waiter] = []

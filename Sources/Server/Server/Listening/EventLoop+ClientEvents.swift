@@ -1,4 +1,4 @@
-/// Handles events from committing threads.
+/// Handles the events that threads post when they commit writes: served waiters, messages and invalidations.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -14,7 +14,8 @@ extension EventLoop {
     func deliverClientEvents(during running: UnsafeMutablePointer<ClientConnection>? = nil) {
         guard node.clientEvents.hasEvents(for: index) else { return applyUserEdits() }
         let events = node.clientEvents.takeAll(for: index)
-        // A message that was published after a revocation must not arrive.
+        // Apply edits of users first: a message that was published after a permission was revoked must not be
+        // delivered.
         applyUserEdits()
         read(events, during: running)
     }

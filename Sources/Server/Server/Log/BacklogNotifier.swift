@@ -25,8 +25,9 @@ final class BacklogNotifier: Sendable {
         if isAsleep.exchange(false, ordering: .acquiringAndReleasing) { wakeUp.signal() }
     }
 
-    /// Call before sleeping, after reading the backlog up to `position`. Returns false if there is more already,
-    /// unless that `mayWait`.
+    /// Asks to be woken by new entries. Call before sleeping, after reading the backlog up to `position`. Returns
+    /// false, and the thread must not sleep, if there are more entries already and `mayWait` is false for the backlog's
+    /// end.
     func arm(_ backlog: Backlog, seen position: UInt64, unless mayWait: (_ end: UInt64) -> Bool = { _ in false })
         -> Bool
     {

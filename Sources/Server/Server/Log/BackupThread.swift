@@ -62,7 +62,8 @@ final class BackupThread {
         state = log == nil ? nil : BackupState(in: dataPath)
     }
 
-    /// See `VotingControl.Host.takeShippedKeyspaces`. Just after a start, the cluster's settings are only in the records.
+    /// Takes the removed keyspaces whose folders the backup no longer needs; nil if the node sends no backups. The
+    /// destination is read from the cluster's records first, because just after a start the settings lack it.
     static func takeShippedKeyspaces(of node: Node) -> [KeyspaceID]? {
         let records = node.cluster.records
         guard !(records.current.setting(.backupTo) ?? node.settings.text(.backupTo)).isEmpty else { return nil }

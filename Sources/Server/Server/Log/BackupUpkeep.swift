@@ -28,7 +28,8 @@ final class BackupUpkeep {
 
     private func milliseconds(_ option: Option) -> Int64 { Int64(node.settings.integer(option)) * 1000 }
 
-    /// `currentID` is the backup that the node continues, which may have no index yet.
+    /// Reads the store's catalog if that is due or `isUrgent`, reports its state, and picks the expired backups to
+    /// delete. `currentID` is never picked: it is the backup that the node continues, which may have no index yet.
     func reviewIfDue(isUrgent: Bool, currentID: String?, unixMilliseconds: Int64) throws {
         let now = SystemClock.monotonicMilliseconds
         if isUrgent || now >= nextReviewMilliseconds {
@@ -50,7 +51,8 @@ final class BackupUpkeep {
         }
     }
 
-    /// For half a second at a time, so that shipments continue. After a failure, the next review tries again.
+    /// Deletes the objects of expired backups, for half a second at a time so that shipments continue. After a failure,
+    /// the next review tries again.
     func removeExpired() throws {
         let now = SystemClock.monotonicMilliseconds
         var rest = exchange(&expiredObjects, with: [])
@@ -70,8 +72,9 @@ final class BackupUpkeep {
             timeline.time(runningFor: max(keep - (unrecorded ?? 0), 0), on: node.id) ?? 0, unixMilliseconds - keep)
     }
 
-    /// After each full backup and once a day: looks for missing objects in all backups of this node, and reads those
-    /// objects of `current` and its predecessor that it has not read yet. Returns new damage.
+    /// After each full backup and once a day: looks for missing objects in all backups of this node, and reads the
+    /// unread objects of `current` and its predecessor. `meanwhile` is called while reading, so that shipments
+    /// continue. Returns a newly found damaged backup, if any.
     func checkIfDue(_ current: BackupIndex, meanwhile: () throws -> Void) throws -> (id: String, reason: String)? {
         let now = SystemClock.monotonicMilliseconds
         guard lastCheck?.id != current.id || now - (lastCheck?.milliseconds ?? now) >= BackupReport.checkMilliseconds,

@@ -33,9 +33,11 @@ final class IdentityKeeper: @unchecked Sendable {
     private var kept: KeptReplication
     /// The directory is a copy, so a node on the original may have written since.
     let isCopy: Bool
-    /// False while the directory is marked as a copy, which lasts until no peer has more of its writes than it does.
+    /// False while the directory is marked as a copy, which lasts until no peer has writes of this node that the copy
+    /// lacks.
     private var isAtHome: Bool
-    /// It has a lock of its own, so that the peer thread does not wait for a write of the file.
+    /// Resume points and runs for the next write of the file. Each has its own lock, so that the peer thread does not
+    /// wait while the file is being written.
     private let newResumePoints = Guarded<[HandshakeFacts.ResumePoint]?>(nil)
     private let newRuns = Guarded<KeptRuns?>(nil)
     /// This process is not among the runs in the file yet.
@@ -72,8 +74,9 @@ final class IdentityKeeper: @unchecked Sendable {
             clockOffsetMilliseconds, Int64(self.file.identity.leaseUnixMilliseconds) - monotonic)
     }
 
-    /// Renews the clock lease, twice as often as needed, and publishes its end. Stamps up to `latest` are in use.
-    /// `logPosition` is how far the log is durable. `ending` is what a crash would mean from now on; nil keeps it.
+    /// Extends the clock lease once half of it is used up, and publishes its end in `buffer`. `latest` is the time of
+    /// the newest stamp in use, and `logPosition` is how far the log is durable. `ending` is what a crash would mean
+    /// from now on; nil leaves that unchanged.
     func renewLease(
         of buffer: LogBuffer, latestMilliseconds latest: Int64, logPosition: UInt64, ending: Identity.Ending? = nil
     ) throws(StorageError) {
@@ -143,7 +146,8 @@ final class IdentityKeeper: @unchecked Sendable {
         try change { _ in kept.members = members }
     }
 
-    /// The points are persisted with the next write; `onceSynced` ones with the mark of a clean stop.
+    /// Notes the resume points for the next write of the file. With `onceSynced`, they are written only with the mark
+    /// of a clean stop.
     func note(_ points: [HandshakeFacts.ResumePoint], onceSynced: Bool) {
         if onceSynced {
             lock.withLock { _ in lastResumePoints = points }
@@ -152,7 +156,8 @@ final class IdentityKeeper: @unchecked Sendable {
         }
     }
 
-    /// Adds this process to the directory's runs. The first renewal of the lease writes that.
+    /// Adds this process to the directory's runs, and returns them. The first renewal of the lease writes them to the
+    /// file.
     func beginRun(latestWriteTick: UInt64) -> KeptRuns {
         lock.withLock { _ in
             var runs = KeptRuns(file.identity.runs)

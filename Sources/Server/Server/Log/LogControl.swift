@@ -99,7 +99,8 @@ final class LogControl: Sendable {
         isCollecting.load(ordering: .relaxed) && buffer.hasOnlyPatientEntries(end: end)
     }
 
-    /// These functions return once the change is durable.
+    /// The `keep` functions write to the identity file, and return once the change is durable. A failure ends the
+    /// process.
     func keep(_ members: [MemberEntry]) {
         do throws(StorageError) { try keeper.keep(members) } catch { die(error) }
     }
@@ -207,8 +208,8 @@ final class LogControl: Sendable {
         return hasSeenAll
     }
 
-    /// How the identity should classify a crash from now on. `syncsFirst`: writes are synced before peers see them.
-    /// Nothing is lost only if the writes that peers saw before that began are durable too.
+    /// How the identity should classify a crash from now on. `syncsFirst` means that writes are synced before peers see
+    /// them. A crash loses nothing only if the writes that peers saw before that mode began are durable too.
     private func ending(syncsFirst: Bool, _ backlog: Backlog) -> Identity.Ending {
         if !syncsFirst {
             synchronousFrom.store(.max, ordering: .relaxed)

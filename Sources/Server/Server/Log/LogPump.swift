@@ -155,7 +155,7 @@ final class LogPump: @unchecked Sendable {
         defer { leave(for: loop) }
         if isFinished { return }
         let now = SystemClock.monotonicMilliseconds
-        // Other threads commit their own later writes.
+        // Stop at the present end: the threads that write later commit their own entries.
         let end = backlog.end
         do throws(StorageError) {
             try lookForRoom(now)
@@ -173,7 +173,7 @@ final class LogPump: @unchecked Sendable {
         if now >= nextReportMilliseconds { publish(now) }
     }
 
-    /// Called last, by the log thread.
+    /// Ends the log cleanly, and returns its end position. This is the log thread's last call to the pump.
     func finish() -> UInt64 {
         lock.lock()
         defer { leave(for: nil) }

@@ -95,7 +95,7 @@ final class LogThread {
         let now = SystemClock.monotonicMilliseconds
         if control.buffer.takeOwnEntries() { ownWriteMilliseconds = now }
         let formerLease = control.buffer.leaseMilliseconds
-        // Other threads may run the pump meanwhile, so no client's replies wait for this.
+        // The lease is renewed outside the pump's lock, so no client's reply waits for that write.
         try renewLease(now)
         let rest = pump.turn(requests, isEnding: isEnding)
         if control.buffer.leaseMilliseconds != formerLease {

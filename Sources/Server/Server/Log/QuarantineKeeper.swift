@@ -66,7 +66,8 @@ final class QuarantineKeeper {
         if keptText == formerText { hasNewRemedy = false }
     }
 
-    /// Call once the data is loaded, and before another thread uses it.
+    /// Adjusts the quarantine to the loaded data, and notes in `recovered` if a skipped write may have spent quota
+    /// tokens. Call once the data is loaded, and before another thread uses the data.
     func finishLoading(_ recovered: inout RecoveredState) {
         let quarantine = node.quarantine
         for case (.write(let partition, let stamp), _, _) in quarantine.repairs
@@ -84,7 +85,7 @@ final class QuarantineKeeper {
         keep()
     }
 
-    /// Call once the audit log has its file.
+    /// Reports what this start newly leaves out, in the log and the audit log. Call once the audit log has its file.
     func announce() {
         let skipped = node.settings.list(.skipKeyspace).map { Culprit.keyspace(name: $0) }
         for culprit in exchange(&added, with: []) + skipped {

@@ -58,7 +58,8 @@ final class SnapshotThread {
         }
     }
 
-    /// A restart would stop at damage, so a snapshot of the data in memory replaces all older files.
+    /// Reads the node's files back. If one is damaged, a snapshot of the data in memory replaces all older files,
+    /// because a restart would stop at the damage.
     private func scrub() {
         guard let damage = findDamage() else { return }
         shared.logger.warning(

@@ -390,7 +390,8 @@ final class Store: Sendable {
         }
     }
 
-    /// Called by the snapshot thread, the only one that changes the manifest.
+    /// Reads the files back, and throws if one is damaged; it stops early when `goesOn` returns false. Call only on the
+    /// snapshot thread, the only one that changes the manifest.
     func scrub(snapshotCount: Int, durable: UInt64, goesOn: () -> Bool) throws(StorageError) {
         try directory.value.scrub(snapshotCount: snapshotCount, durable: durable, goesOn: goesOn)
     }

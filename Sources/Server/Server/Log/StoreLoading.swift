@@ -102,8 +102,9 @@ struct StoreLoader {
         return sum
     }
 
-    /// A replay holds unsettled history that the running node did not have all at once. Near the limit of memory, each
-    /// thread therefore finishes a few partitions before it begins the next. With a tier it spills instead.
+    /// The number of passes in which each thread loads its partitions. A replay holds unsettled history that the
+    /// running node did not have all at once, so with large files a thread finishes a few partitions before it begins
+    /// the next. With a tier, one pass suffices, because values are spilled.
     private func passCount(forBytes bytes: Int) -> Int {
         let bytesMax = workLimit(node.settings.memoryShares.processBytes / 16, small: 256 << 10)
         return bytes > bytesMax && !node.memory.hasTier ? 8 : 1
@@ -164,7 +165,8 @@ struct StoreLoader {
         }
     }
 
-    /// One partition can be most of the data, so the memory is checked after each chunk.
+    /// Loads a partition from the snapshot, and returns whether that succeeded. Memory is checked after each chunk,
+    /// because one partition can be most of the data.
     private func reloadInChunks(
         _ partition: Int, of snapshot: SnapshotReader, through chunk: inout ByteBuffer,
         _ replayer: inout LogReplayer<PartitionLocks>, _ room: inout Room
@@ -209,7 +211,7 @@ extension StoreLoader {
         let shares: MemoryShares
         let hasPasses: Bool
         var uncheckedBytes = 0
-        /// Making room walks the keys, so it is repeated only after some growth.
+        /// The resident size above which room is made. It rises after each attempt, because making room walks the keys.
         var thresholdBytes: Int
         /// The running node had reached this time at the present point of the replay.
         var unixMilliseconds: Int64 = 0
@@ -224,7 +226,8 @@ extension StoreLoader {
         }
     }
 
-    /// Frees memory if the process is near its limit, and fails if that does not help. It waits only for the other threads.
+    /// Frees memory if the process is near its limit, and gives the other loading threads time to free theirs. Throws
+    /// if that does not help.
     private func check(
         _ room: inout Room, afterBytes bytes: Int, _ replayer: inout LogReplayer<PartitionLocks>,
         at unixMilliseconds: Int64

@@ -9,7 +9,8 @@ import A2PeerWire
 import A2Replication
 import Synchronization
 
-/// The peer thread authenticates it, and does not touch it after posting it to its thread.
+/// One connection between two nodes for votes or commands. The peer thread authenticates it, posts it to the thread
+/// that will use it, and does not touch it afterwards.
 final class DirectLink: @unchecked Sendable {
     let end: LinkEnd
     let isDialler: Bool
@@ -18,7 +19,8 @@ final class DirectLink: @unchecked Sendable {
     fileprivate let purpose: LinkPurpose
     fileprivate let helper: UInt8?
     fileprivate let socket: PeerSocket
-    /// The acceptor sends no message before the dialler's first bytes show that it has handed its end over too.
+    /// Whether the link has been reported as open. The accepting end waits with that, and so sends no message, until
+    /// the dialler's first bytes show that the dialler's peer thread has passed the link on too.
     fileprivate var isAnnounced = false
     fileprivate var isActive = false
     fileprivate var isSuspected = false
@@ -51,7 +53,7 @@ final class DirectLink: @unchecked Sendable {
     fileprivate var isReceiving: Bool { receiver.isAssembling || !openedInput.isEmpty || !socket.input.isEmpty }
     private var canSend: Bool { socket.hasRoom && !(output.isEmpty && sender.isEmpty) }
 
-    /// The end of the stream takes effect once the bytes before it have been delivered.
+    /// Whether the link has failed, or its stream has ended and all bytes before the end have been delivered.
     fileprivate var hasEnded: Bool {
         hasFailed || socket.endReason != nil && socket.delayed.isEmpty && !socket.mayHaveInput
     }
@@ -179,7 +181,8 @@ final class DirectLinkTable {
         activate(link)
     }
 
-    /// The link's node sends no heartbeats. If this link is silent too, requests should not wait for it much longer.
+    /// Shortens the silence after which this link is closed. Call when the link's node sends no heartbeats, so that
+    /// requests do not wait for it much longer.
     func suspect(_ end: LinkEnd) { self[end]?.isSuspected = true }
 
     /// Whether the link may stay open. A link on a former path is broken, or would depend on the node that tunnels it
@@ -208,7 +211,7 @@ final class DirectLinkTable {
 
     // MARK: Receiving
 
-    /// Ignores the tokens of other descriptors.
+    /// Notes a poller event of a link's socket for the next `receive` or `send`. Events of unknown links are ignored.
     func note(_ event: PollEvent) {
         let end = LinkEnd(node: UInt8(event.token & 255), link: Int((event.token ^ Self.firstToken) >> 8))
         guard let link = self[end] else { return }

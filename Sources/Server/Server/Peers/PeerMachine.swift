@@ -10,16 +10,16 @@ import A2Replication
 
 protocol PeerMachine: ~Copyable {
     mutating func start(_ now: Moment)
-    /// `socket` is the other end, "ip:port".
+    /// A dial has succeeded. `socket` is the address of the other end, "ip:port".
     mutating func dialled(target: Int, link: Int, socket: String, _ now: Moment)
     mutating func dialFailed(target: Int, reason: String, _ now: Moment)
-    /// `socket` is this end, "ip:port".
+    /// A connection was accepted. `from` is the address of the other end, and `socket` that of this end, "ip:port".
     mutating func accepted(link: Int, from: String, socket: String, _ now: Moment)
     /// The link runs over a TLS session. Called before the first `receive`.
     func encrypted(link: Int, binding: [UInt8])
     /// Consumes whole messages and leaves the rest.
     mutating func receive(link: Int, _ bytes: inout ByteBuffer, _ now: Moment)
-    /// The last `receive` has left whole messages, and is to be called again before the link is read.
+    /// Whether the last `receive` left whole messages unconsumed, and must be called again before the link is read.
     func hasWaitingInput(link: Int) -> Bool
     mutating func closed(link: Int, reason: String, _ now: Moment)
     mutating func request(_ request: PeerRequest, _ now: Moment)
@@ -48,15 +48,17 @@ protocol PeerMachine: ~Copyable {
     func isProved(link: Int) -> Bool
     /// Delivers the result of a log read that the machine requested.
     mutating func logRead(link: Int, _ outcome: LogReadOutcome, _ now: Moment)
-    /// New frames wait for the deadline of the last turn, so they need not wake the thread.
+    /// Whether new frames can wait until the deadline that the last `turn` returned, so that they need not wake the
+    /// thread.
     var isBatching: Bool { get }
-    /// The input of the links may wait for the deadline of the last turn, so it need not wake the thread.
+    /// Whether input can wait until the deadline that the last `turn` returned, so that it need not wake the thread.
     var defersInput: Bool { get }
     /// The number of log entries that the machine has written so far.
     var logEntriesWritten: UInt64 { get }
     /// Whether the node is sure to have all its own writes.
     var hasAllOwnWrites: Bool { get }
-    /// After the request `handOver`: whether the request `goodbye` may follow.
+    /// After the request `handOver`: whether the linked peers have acknowledged this node's writes or the wait has
+    /// timed out, so that the request `goodbye` may follow.
     func hasHandedOver(_ now: Moment) -> Bool
     /// News from a thread that uses direct links.
     func take(_ notice: DirectLinkNotice, _ now: Moment)

@@ -15,7 +15,7 @@ public struct PeerOptions: Sendable {
         /// Clients need a password but peers have no secret, so any local process could pose as a peer.
         case unguarded
 
-        /// For the log, in place of addresses.
+        /// The text that the log shows in place of the peer port's addresses when the node does not listen for peers.
         var text: String {
             switch self {
             case .open, .unasked: "none"
@@ -29,7 +29,7 @@ public struct PeerOptions: Sendable {
     public internal(set) var seeds: [PeerAddress] = []
     /// Nil to advertise the listening address.
     public internal(set) var advertise: PeerAddress?
-    /// Empty: none.
+    /// The secret that the nodes of the cluster share; empty if there is none.
     public internal(set) var secret: [UInt8] = []
     /// Accepted but never offered, for rotating the cluster's secret.
     public internal(set) var otherSecrets: [[UInt8]] = []
@@ -187,7 +187,8 @@ public struct PeerOptions: Sendable {
             || host.hasPrefix("127.") && host.utf8.allSatisfy { $0 &- 48 < 10 || $0 == UInt8(ascii: ".") }
     }
 
-    /// The address at which others dial this node. `listeners` are those of the peer port, "127.0.0.1:16379".
+    /// The address at which others dial this node; nil if it has none. `listeners` are the addresses of the peer port,
+    /// such as "127.0.0.1:16379".
     func advertised(listeners: [String]) -> PeerAddress? {
         if let advertise { return advertise }
         let addresses = listeners.compactMap { try? PeerAddress($0) }

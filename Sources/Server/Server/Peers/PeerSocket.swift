@@ -40,7 +40,7 @@ final class PeerSocket {
     var state: State
     /// "ip:port" of the other end.
     var address: String
-    /// The socket may have more than was read, and room for more than was written.
+    /// The socket may have more input than was read. `hasRoom` is the same for output: the socket may accept more.
     var mayHaveInput = false
     var hasRoom = false
     /// The poller has reported the end of the stream, so a short read does not mean that the socket is drained.
@@ -81,7 +81,7 @@ final class PeerSocket {
         if event.isClosed { isEnding = true }
     }
 
-    /// Appends to `input`, after the delay of A2.LINK. Returns the number of bytes appended.
+    /// Reads the socket into `input`, delayed by `delayMilliseconds` for A2.LINK DELAY. Returns the bytes appended.
     func receive(delayMilliseconds: Int, nowMilliseconds: Int64) -> Int {
         let before = input.count
         if wantsReading, delayMilliseconds == 0, delayed.isEmpty {

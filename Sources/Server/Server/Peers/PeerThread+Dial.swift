@@ -18,7 +18,7 @@ extension PeerThread where Machine: ~Copyable {
     private static var userTimeoutMilliseconds: Int { 15_000 }
     /// Limits the kernel's unsent bytes, because small messages queue after them on a slow link.
     private static var unsentBytesMax: Int { 128 * 1024 }
-    /// Per turn, so that accepted connections are read before newer ones can evict them.
+    /// The most connections accepted per turn, so that they are read before newer ones can evict them.
     private static var acceptsMax: Int { 32 }
 
     private func newLink() -> Int {
@@ -26,7 +26,7 @@ extension PeerThread where Machine: ~Copyable {
         return nextLink
     }
 
-    /// Any local process could pose as a peer, and get what clients need a password for.
+    /// Whether clients need a password while peers need no secret. Any local process could then pose as a peer.
     private var isUnguarded: Bool { options.secret.isEmpty && !shared.node.users.standard.admitsAll }
 
     // MARK: Dialling
@@ -93,7 +93,8 @@ extension PeerThread where Machine: ~Copyable {
         needsTurn = true
     }
 
-    /// The poller has reported a socket that was connecting.
+    /// Call when the poller reports a connecting socket. Starts its link or tunnel, or tries the next address on
+    /// failure.
     func concludeConnecting(_ socket: PeerSocket) {
         guard case .dialling(var dial) = socket.state, socket.descriptor >= 0 else { return }
         let error = Socket.pendingError(socket.descriptor)
@@ -186,11 +187,12 @@ extension PeerThread where Machine: ~Copyable {
         } catch { socket.endReason = error.description }
     }
 
-    /// The first bytes show whether a dialling node uses TLS. The machine rejects plaintext, so both logs say why.
+    /// Advances the TLS handshake. The first bytes show whether a dialling node uses TLS. Plaintext is passed on to the
+    /// machine, which rejects it in a way that lets both nodes log the reason.
     func shakeHands(_ socket: PeerSocket) {
         if socket.handshake == .awaitsFirstBytes {
             guard Readiness.wait(socket.descriptor, writing: false, timeoutMilliseconds: 0) == .ready else { return }
-            // Peeking at the bytes would clear the error.
+            // Fetch the socket's pending error first, because peeking at the bytes would clear it.
             let error = Socket.pendingError(socket.descriptor)
             if error < 0 { socket.endReason = SystemError(operation: "receive", errno: -error).reason }
             guard error == 0, let speaksTLS = TLSStream.beginsHandshake(socket.descriptor) else { return }
@@ -256,7 +258,7 @@ extension PeerThread where Machine: ~Copyable {
         {
             let reason = "more than \(options.unauthenticatedMax) connections are waiting to authenticate"
             refuse(socket.address, reason)
-            // Do not linger, because its slot is needed.
+            // Close the socket without lingering, because its place among the unauthenticated connections is needed.
             socket.endReason = reason
             if socket.isLink { finish(socket, reason) } else { forget(socket) }
         }

@@ -156,7 +156,8 @@ extension PeerThread where Machine: ~Copyable {
         }
     }
 
-    /// Notifies the machine. The socket lingers if that may help the other end.
+    /// Ends a link and tells the machine that it is closed. After an orderly close the socket lingers, so that the
+    /// other end can read the last bytes.
     func finish(_ socket: PeerSocket, _ reason: String) {
         control.linkCount.subtract(1, ordering: .relaxed)
         if case .closing = socket.state, socket.endReason == nil, socket.hasRoom {

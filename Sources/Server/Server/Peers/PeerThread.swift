@@ -266,7 +266,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         }
         detach(socket)
         guard case .commands(let loop) = link.purpose else { return shared.voting.adopt(DirectLink(link, socket)) }
-        // The offset spreads the links of nodes that have few loops.
+        // The accepting node offsets the loop by the peer's id, so that links from nodes with few loops do not share
+        // one loop.
         let index = link.isDialler ? loop : (loop + Int(link.end.node)) % shared.mailboxes.count
         shared.mailboxes[index].post(.link(DirectLink(link, socket)))
     }

@@ -1,11 +1,12 @@
 /// Copies the bytes of the links that other members tunnel through this node.
 ///
-/// They carry votes and commands, so they must not wait for the peer thread. This one starts with the first tunnel.
+/// These links carry votes and commands, so they must not wait for the peer thread. The tunnel thread starts with the
+/// first tunnel.
 import A2Base
 import A2OS
 import A2Replication
 
-/// The peer thread does not touch it after posting it.
+/// The two connections of one tunnelled link. The peer thread does not touch it after posting it to the `TunnelThread`.
 final class Tunnel: @unchecked Sendable {
     let nodes: [UInt8]
     /// The connection from the member that asked, and then that to its destination.

@@ -14,7 +14,7 @@ struct UnauthenticatedLinks {
         count += 1
     }
 
-    /// Call when it has authenticated or closed. Returns whether it was listed.
+    /// Removes a link that has authenticated or closed. Returns whether it was listed.
     @discardableResult
     mutating func remove(_ link: Int, from address: String) -> Bool {
         let host = Self.host(of: address)
@@ -25,7 +25,8 @@ struct UnauthenticatedLinks {
         return true
     }
 
-    /// The link to evict for the next one.
+    /// The link to evict when the limit is reached: the oldest link of the host that has the most. Nil if there is
+    /// none.
     var oldestOfMost: Int? {
         linksByHost.values.max { ($0.count, $1[0]) < ($1.count, $0[0]) }?.first
     }

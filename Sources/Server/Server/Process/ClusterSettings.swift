@@ -10,7 +10,8 @@ struct ClusterSettings {
 
     func governs(_ option: Option) -> Bool { applied[option] != nil }
 
-    /// `own` has the values to which an option returns when the cluster no longer sets it.
+    /// Applies the options whose cluster records have changed, and notes each outcome. `own` has the node's own values,
+    /// to which an option returns when the cluster no longer sets it.
     mutating func follow(on node: Node, own: Settings, logger: Logger) {
         let directory = node.cluster.records
         let records = directory.current
@@ -20,7 +21,8 @@ struct ClusterSettings {
             let field = ClusterRecords.field(of: option)
             return records.fields[field] != applied[option] || outcomes[field]?.failure != nil
         }
-        // Together if possible, because a backup must not start between the change of its store and that of its key.
+        // Apply all changes at once if possible, because a backup must not start between the change of its store and
+        // its key.
         let isApplied = (try? Self.apply(changed, of: records, to: node, own: own)) != nil
         finished = records
         for option in changed {

@@ -50,7 +50,8 @@ final class CrashReporter {
         logger.sayLast([summary] + backtrace.map { "  at " + $0 } + [note.advice].compactMap(\.self))
     }
 
-    /// Call when the node begins to serve.
+    /// Gives the last crash to the node's health report, and starts the period in which it counts as recent. Call when
+    /// the node begins to serve.
     func publish(to node: Node) {
         recentUntilMilliseconds = SystemClock.monotonicMilliseconds + Self.recentMilliseconds
         let summary = previous.map { note in

@@ -40,6 +40,6 @@ struct DescriptorBudget {
         return limit - share(of: limit) / 2
     }
 
-    /// For the connections to the peer port that have not authenticated.
+    /// The most connections to the peer port that may be open without having authenticated.
     var unauthenticatedLinksMax: Int { share(of: MachineFacts.descriptorLimit) / 4 }
 }

@@ -14,7 +14,8 @@ struct LoopWatch {
         grownMilliseconds = Array(repeating: nowMilliseconds, count: loopCount)
     }
 
-    /// The loops that have not turned since the last check or within the tolerance, except the excused ones.
+    /// Returns the stalled loops: those whose turn count in `now` has not grown for longer than the tolerance, except
+    /// the `excused` ones.
     mutating func look(_ now: [UInt64], excusing excused: Set<Int> = [], nowMilliseconds: Int64) -> [Int] {
         var stalled: [Int] = []
         for index in turns.indices {

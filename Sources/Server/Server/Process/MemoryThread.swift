@@ -133,7 +133,7 @@ struct HeapTrimming {
     private var dueMilliseconds = Int64.min
     private var hurriedMilliseconds = Int64.min
 
-    /// Trims for at most a fifth of the time.
+    /// Trims at once, unless trimming would then take more than a fifth of the time.
     mutating func hurry(now: () -> Int64, trim: () -> Void) {
         guard case let start = now(), start >= hurriedMilliseconds else { return }
         trim()

@@ -18,7 +18,7 @@ final class Operations {
     private var launch: Launch
     /// The settings as last read, including the password. A reload is compared with them.
     private var loaded: Settings
-    /// "127.0.0.1:6379" and so on.
+    /// The addresses of the client listeners, such as "127.0.0.1:6379".
     private let addresses: [String]
     /// The addresses of the peer port.
     private let peerAddresses: [String]
@@ -72,7 +72,8 @@ final class Operations {
             ])
     }
 
-    /// This thread checks the node's health, because no client or peer can keep it busy. Returns when to be called again.
+    /// Checks the node's health, and reports its status to systemd. Returns the monotonic time of the next call. The
+    /// main thread does this, because no client or peer can keep it busy.
     func watchHealth(nowMilliseconds now: Int64) -> Int64 {
         // Skip the checks during shutdown, when the ended loops would be reported as a problem.
         if shared.isDraining.load(ordering: .relaxed) { return now + 1000 }
@@ -123,7 +124,8 @@ final class Operations {
             ["reason": .text(reason), "clients": .number(shared.clientCount.load(ordering: .relaxed))])
     }
 
-    /// `sinceMilliseconds`, monotonic, is when the shutdown began.
+    /// Saves the quarantine, and logs that the node has stopped. `sinceMilliseconds`, monotonic, is when the shutdown
+    /// began.
     func announceEnd(_ reason: String, sinceMilliseconds: Int64) {
         quarantine.keep()
         let now = SystemClock.monotonicMilliseconds
@@ -139,7 +141,8 @@ final class Operations {
 
     func followClusterSettings() { clusterSettings.follow(on: shared.node, own: loaded, logger: logger) }
 
-    /// Most nodes never need the thread. If it cannot start, the next call tries again.
+    /// Starts the backup thread once a backup store is set, which most nodes never have. After a failure, the next call
+    /// tries again.
     func startBackupsIfScheduled() {
         guard backupThread == nil, !shared.node.settings.text(.backupTo).isEmpty else { return }
         backupThread = try? Thread.start(name: "a2-backup") { [shared, startMilliseconds] in
@@ -174,7 +177,8 @@ final class Operations {
         }
     }
 
-    /// Reads the files as the next start would. A pipe can be read only once.
+    /// Reads the configuration as the next start would, and reports a failure to the health monitor. It skips the check
+    /// if a file is a pipe, which can be read only once.
     private func checkConfiguration(nowMilliseconds now: Int64) {
         guard now >= nextConfigurationCheckMilliseconds else { return }
         nextConfigurationCheckMilliseconds = now + 5000
@@ -224,8 +228,9 @@ final class Operations {
         for reply in shared.takeRewriteRequests() { reply.complete(failure: rewriteOnce()) }
     }
 
-    /// Settings that CONFIG SET has not changed are written as their source has them: neither the password from
-    /// password-file nor a lowered maxclients belongs in the file.
+    /// Rewrites the configuration file, and returns the error reply or nil. Settings that CONFIG SET has not changed
+    /// are written as their source has them: neither the password from password-file nor a lowered maxclients belongs
+    /// there.
     private func rewriteOnce() -> String? {
         guard let path = launch.configurationPath else { return "ERR The server is running without a config file" }
         let running = shared.node.settings
@@ -248,7 +253,7 @@ final class Operations {
         return nil
     }
 
-    /// Returns when to be called again, nil for never.
+    /// Reloads the TLS files if they have changed. Returns the monotonic time of the next call; nil without a TLS port.
     func watchCertificates() -> Int64? {
         guard shared.limits.tlsPort != 0 else { return nil }
         let now = SystemClock.monotonicMilliseconds

@@ -22,7 +22,7 @@ struct ConnectionLimits: Sendable {
     var bulkBytesMax = Limits.bulkBytesMax
     var queryBufferBytesMax = Limits.queryBufferBytesMax
     var output = OutputLimits.standard
-    /// 0: none.
+    /// The TLS port for clients. This and the next two ports are 0 if they are not open.
     var tlsPort = 0
     var httpPort = 0
     var sentinelPort = 0
@@ -187,7 +187,8 @@ final class LoopCounters: Sendable {
     let connectionsRejected = Atomic<UInt64>(0)
     let handshakesFailed = Atomic<UInt64>(0)
     let clientsEvicted = Atomic<UInt64>(0)
-    /// See `ClientEviction`.
+    /// The bytes charged to this loop's clients, for `ClientEviction`. `largestEvictableBytes` is the charge of the
+    /// largest client that may be evicted, or -1 until the loop has counted above the limit.
     let chargedBytes = Atomic<Int>(0)
     let largestEvictableBytes = Atomic<Int>(-1)
     let inputBytes = Atomic<UInt64>(0)
@@ -202,7 +203,7 @@ final class LoopCounters: Sendable {
     let oldestWait = Guarded<OldestWait?>(nil)
     let stuckReader = Guarded<StuckReader?>(nil)
     let turns = Atomic<UInt64>(0)
-    /// The loop runs no command that it admitted under an earlier `KeyspaceRegistry.generation`.
+    /// The `KeyspaceRegistry.generation` that the loop has adopted. It runs no command admitted under an earlier one.
     let keyspaceGeneration = Atomic<UInt64>(0)
     /// The `SourceStatus.generation` that the loop has carried out.
     let migrationGeneration = Atomic<UInt64>(0)

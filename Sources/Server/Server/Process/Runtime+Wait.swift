@@ -103,7 +103,8 @@ extension Runtime {
         _ = poller.wait(timeoutMilliseconds: milliseconds.map { Int(max($0 - now, 0)) } ?? -1)
     }
 
-    /// Returns the reason and status for a second signal during shutdown, which means: do not wait for clients.
+    /// Handles the pending signals. If SIGINT or SIGTERM arrives during the shutdown, which means not to wait for
+    /// clients, it returns the reason and exit status; otherwise nil.
     private func answerSignals(_ operations: Operations, isDraining: Bool) -> (reason: String, status: Int32)? {
         var second: (reason: String, status: Int32)?
         while let signal = signals.next() {

@@ -152,7 +152,8 @@ final class Runtime {
     func recover(_ quarantine: QuarantineKeeper) throws(StoreFailure) {
         // A node without a disk cannot be cloned, but needs a run to take part in the checks of its peers.
         guard let store else { return recovered.runs.begin(DirectoryRun(id: max(Entropy.seed, 1), baseTick: 0)) }
-        // Only the end of the log shows whether the cluster follows a Redis server.
+        // Treat all databases as followed while loading: only the end of the log shows whether the cluster follows a
+        // Redis server.
         shared.node.listeners.audience.followedDatabases = .max
         let progress = LoadProgress()
         let responder: LoadingResponder
@@ -163,7 +164,7 @@ final class Runtime {
         MigrationHost(shared).adoptStoredSource()
     }
 
-    /// Call between `recover` and `start`.
+    /// Loads the node keys and secrets if there is a peer-key-file. Call between `recover` and `start`.
     func loadSecrets(ignoresPasswordFile: Bool) throws {
         guard let control = shared.secrets else { return }
         let rotator = SecretRotator(

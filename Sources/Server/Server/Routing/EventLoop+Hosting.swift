@@ -1,4 +1,4 @@
-/// A loop as a home: runs the requests of other nodes' clients.
+/// A loop as a home of spread data: runs the requests that other nodes forward for their clients.
 import A2Base
 import A2Commands
 import A2Consensus
@@ -107,7 +107,7 @@ extension EventLoop {
     func updateWait(of client: HostedClient) { if !routing.noteWait(of: client) { cancelHosted(client) } }
 
     /// Ends a hosted client's wait. WAIT replies with its count so far. For a blocking command, or one that is not
-    /// admitted yet, the origin learns that it has not run.
+    /// admitted yet, the forwarding node learns that it has not run.
     func cancelHosted(_ client: HostedClient, _ ending: ForwardedReply.Ending = .finished) {
         if client.phase != .awaitingDisk { client.phase = .cancelled }
         switch client.connection.pointee.suspension {
@@ -130,8 +130,8 @@ extension EventLoop {
 
     // MARK: An orderly stop
 
-    /// Call in each turn of a loop that is stopping. A request that waits for the disk or a quorum finishes first,
-    /// because closing the connection would make it UNCERTAIN.
+    /// Cancels or closes the clients of other nodes. Call in each turn of a loop that is stopping. A request that waits
+    /// for the disk or a quorum finishes first, because closing the connection would make it UNCERTAIN.
     func drainHosted() {
         for client in routing.hosted.all where client.isRemote && client.isOpen {
             if client.session.hasRequest, client.connection.pointee.waitTraits.trigger != .admissionChanged {
@@ -148,8 +148,8 @@ extension EventLoop {
         if routing.hosted.announceStop() { sendForwardedMessages() }
     }
 
-    /// Call after `run`. An origin whose link closed now would change its homes before they have this node's last
-    /// writes, so the loop keeps refusing requests and answering handovers.
+    /// Serves only the links, after `run`. A forwarding node whose link closed now would switch to other homes before
+    /// they have this node's last writes, so the loop keeps refusing requests and answering handovers.
     func serveLinksUntilExit() {
         acceptor.pause(poller)
         while true {

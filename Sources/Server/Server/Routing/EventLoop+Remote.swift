@@ -15,7 +15,8 @@ import Synchronization
 extension EventLoop {
     // MARK: Commands
 
-    /// The fast paths for a command with one key: its partition has its home here, or it joins an open batch.
+    /// Runs a command on spread data. A command with one key takes a fast path if its partition has its home here or it
+    /// can join an open batch; any other takes the slow path. False if the command has to wait, and has not run.
     @inline(never)
     func runAtHome(_ item: Batch.Prepared, arguments: Arguments, connection: UnsafeMutablePointer<ClientConnection>)
         -> Bool
@@ -39,7 +40,7 @@ extension EventLoop {
         return true
     }
 
-    /// False if the command needs the slow path.
+    /// Runs a command with one key on the fast path. Returns false, without running it, if it needs the slow path.
     @inline(__always)
     func runPlainly(
         _ command: Command.Reference, arguments: Arguments, partition: Int, hash: UInt64,
@@ -131,7 +132,8 @@ extension EventLoop {
 
     // MARK: Turns
 
-    /// Call once a turn, between two commands.
+    /// Follows changes of the keyspaces and of a migration, and exchanges forwarded commands and their replies. Call
+    /// once a turn, between two commands.
     func stepRemote() {
         if let contents = routing.changedKeyspaces {
             continueWaits(of: routing.clients(displacedBy: contents))

@@ -1,4 +1,5 @@
-/// The clients of other nodes, as connections of this loop, and the messages for their origins.
+/// The clients of other nodes, as connections of this loop, and the messages for their origins. A client's origin is
+/// the node to which it is connected, and which forwards its commands.
 import A2Base
 import A2Consensus
 import A2Execution
@@ -15,7 +16,7 @@ final class HostedClient: SocketlessClient, ProtocolDriver {
 
     enum Phase {
         case running
-        /// The command is blocked, and its origin has been notified of that.
+        /// The command is blocked, and the forwarding node has been notified of that.
         case blocked
         /// The command must not wait any longer, now or once it begins to.
         case cancelled
@@ -31,7 +32,8 @@ final class HostedClient: SocketlessClient, ProtocolDriver {
     var subscription: (broadcast: BroadcastTracking?, isAwaited: Bool)?
     /// CLIENT KILL has discarded its output, which must not be taken for an overflow.
     var isKilled = false
-    /// The origin has been sent `trackingEnded`, and has not subscribed since.
+    /// The client gets no invalidations: its forwarding node has been sent `trackingEnded`, and has not subscribed
+    /// since.
     fileprivate var isMuted = false
 
     init(_ key: Key, address: [UInt8], shared: ProcessState, nowMilliseconds: Int64) {
@@ -82,8 +84,8 @@ final class HostedClients {
     private func open(_ key: HostedClient.Key, address: [UInt8]) -> HostedClient {
         if let known = clients[key] {
             if known.isOpen { return known }
-            // Report the old client's end now, or the origin would attribute the notices of its later close to the new
-            // session.
+            // Report the old client's end now, or the forwarding node would attribute the notices of its later close to
+            // the new session.
             noteClosed(known)
         }
         let client = HostedClient(
@@ -116,7 +118,9 @@ final class HostedClients {
         messages += handovers.answers(now: now, versions: versions)
     }
 
-    /// Writes can outpace a link without bound. The origin of a BCAST client then subscribes again once it has caught up.
+    /// Sends an invalidation of `keys` (nil for all) to the client's forwarding node. Writes can outpace a link without
+    /// bound, so on a congested link a BCAST client's tracking ends instead; its node subscribes again after catching
+    /// up.
     func invalidate(_ keys: [[UInt8]]?, for client: HostedClient, isCongested: Bool) {
         guard !client.isMuted else { return }
         client.isMuted = isCongested && client.connection.session.pointee.tracking?.mode == .broadcast

@@ -50,7 +50,9 @@ extension LoopRouting {
         return displaced
     }
 
-    /// Call once the displaced clients have left. Returns whether a conversion has just taken effect.
+    /// Reports that the loop follows `contents`, unless a conversion must still wait for an element in transit to or
+    /// from a blocked client. Call once the displaced clients have left. Returns whether a conversion has just taken
+    /// effect.
     func adopt(_ contents: KeyspaceRegistry.Contents, blocked: BlockedClients) -> Bool {
         let hasConverted = keyspaces.followedEpoch != contents.map.epoch
         if hasConverted, !blocked.isSettled(among: connections) { return false }
@@ -71,7 +73,8 @@ extension LoopRouting {
         connections.blocked.filter { isMigrated($0.connection) }.map { ($0.waiter, $0.connection, .source) }
     }
 
-    /// Call once the displaced clients have left, and again in each turn while `hasUnreportedPhase`.
+    /// Reports that this loop complies with the migration's phase, if its commands in progress allow that. Call once
+    /// the displaced clients have left, and again in each turn while `hasUnreportedPhase`.
     func reportPhase(blocked: BlockedClients) {
         let migration = source.migration
         if migration.stance != .serves {

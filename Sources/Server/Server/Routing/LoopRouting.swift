@@ -30,7 +30,7 @@ final class LoopRouting {
     let spread: PlacementFollower
     let links: DirectLinkTable
     let hosted: HostedClients
-    /// Only the first loop has it.
+    /// Drives the catalog of strong keyspaces. Nil except on the first loop.
     let catalog: CatalogDriver?
     /// False until the loop first needs any of the members above; until then, a turn skips them.
     var isInUse = false
@@ -146,7 +146,8 @@ final class LoopRouting {
         isInUse = true
     }
 
-    /// The consequences of the rounds that have ended, and whether writes to tracked keys may have gone unreported.
+    /// Takes what the loop must do for clients whose forwarded commands have progressed. `hasLostTracking` means that
+    /// writes to tracked keys may have gone unreported. Also marks the links of silent nodes as suspected.
     func takeRemoteEvents() -> (events: [(client: ClientAddress, event: RemoteSession.Event)], hasLostTracking: Bool) {
         let events = remote.takeEvents(now: steadyMilliseconds)
         for link in exchange(&spread.routes.silentLinks, with: []) { links.suspect(link) }
@@ -186,7 +187,9 @@ final class LoopRouting {
         }
     }
 
-    /// Returns what has come through the loopback. `versions` returns nil for a partition that is locked for long.
+    /// Sends the queued requests and replies of forwarding, and returns the events of those addressed to this loop
+    /// itself. `versions` gives a partition's version vector for a handover, or nil if the partition is locked for
+    /// long.
     func sendForwardedMessages(versions: (Int) -> VersionVector?) -> [Event] {
         var events: [Event] = []
         if !hosted.handovers.isIdle { hosted.answerHandovers(now: steadyMilliseconds, versions: versions) }
@@ -216,7 +219,8 @@ final class LoopRouting {
         shared.voting.post(inputs)
     }
 
-    /// Tells the origin once that a hosted command has blocked. Returns false if it must not wait any longer.
+    /// Tells the forwarding node, once, that a hosted command has blocked. Returns false if its wait has been
+    /// cancelled.
     func noteWait(of client: HostedClient) -> Bool {
         if let quorum = client.connection.pointee.quorum, quorum.isAboutToAsk {
             for slot in client.session.laterSlots {

@@ -61,7 +61,8 @@ final class PlacementFollower {
         return node.cluster.holdings.version != reportedVersion || isInUse
     }
 
-    /// Nil if the routes were not due for an update.
+    /// Updates `routes` from the holdings, the plan and the peers' health, and returns what has changed. Nil if no
+    /// update was due, or the data is not spread.
     func adoptView(now: Int64) -> (hasBecomeSpread: Bool, hasLostPartitions: Bool)? {
         let versions = (node.cluster.holdings.version, node.cluster.plans.version)
         guard versions != adopted || now >= nextViewMilliseconds || routes.isActive != isRouting else { return nil }
@@ -77,7 +78,8 @@ final class PlacementFollower {
         return (isRouting && !wasRouting, !served.isSubset(of: routes.served))
     }
 
-    /// Call while no command of the loop is in progress, apart from those on the script thread.
+    /// Reports the oldest version of the holdings on which this loop's commands still rely. Call while no command of
+    /// the loop is in progress, apart from those on the script thread.
     func reportAdopted() {
         guard reportedVersion != adopted.holdings else { return }
         reportedVersion = scriptJobs.values.min() ?? adopted.holdings
@@ -86,7 +88,7 @@ final class PlacementFollower {
 
     func publish() {
         // The first loop publishes each change. The others publish only once, so that their clients need not wait for
-        // it.
+        // the first loop.
         guard loopIndex == 0 || published == nil, published?.homes != routes.wanted || published?.view != routes.view
         else { return }
         published = (routes.wanted, routes.view)

@@ -12,7 +12,7 @@ import A2OS
 import A2RESP
 import Synchronization
 
-/// Owned by the script thread from the hand-over until that thread posts it back.
+/// A command for the script thread, which owns this object from the hand-over until it posts it back to the loop.
 final class ScriptJob: @unchecked Sendable {
     let client: ClientAddress
     let command: Transaction
@@ -133,7 +133,7 @@ final class ScriptThread {
         setClock(executor.context, now)
         // The job may have waited a long time, so check its user again.
         let session = job.scratchClient.session
-        // A hosted client has the rules that its own node has sent.
+        // A hosted client is not checked here: it has the ACL rules that its forwarding node has sent.
         let isHosted = session.pointee.spread.isHosted
         if !isHosted, let user = shared.node.users[session.pointee.user.name], user.continues(session.pointee.user) {
             session.pointee.user = user

@@ -36,8 +36,8 @@ final class CertificateWatch: Sendable {
         }
     }
 
-    /// Mismatched files change nothing, because key and certificate are often replaced one after the other. Returns what
-    /// is wrong with the files.
+    /// Reloads the TLS files if they have changed, and returns what is wrong with them, or nil. Mismatched files change
+    /// nothing, because key and certificate are often replaced one after the other.
     @discardableResult
     func look(_ settings: @autoclosure () -> Settings) -> String? {
         memory.withLock { memory in

@@ -61,7 +61,7 @@ extension ClientSockets {
         receive(connection)
     }
 
-    /// A client that waits for a handshake on the plain port would wait for ever.
+    /// Closes a client that has begun a TLS handshake on the plain port, because it would wait for an answer for ever.
     @inline(never)
     func refuseHandshake(_ connection: UnsafeMutablePointer<ClientConnection>) {
         guard connection.pointee.clientProtocol == nil, TLSStream.beginsHandshake(connection.pointee.query.view) else {
@@ -101,7 +101,8 @@ extension ClientSockets {
         }
     }
 
-    /// If the certificate names no enabled user, the client remains the default user.
+    /// Logs the client in as the user that its certificate names. If that is no enabled user, the client remains the
+    /// default user.
     func logIn(_ connection: UnsafeMutablePointer<ClientConnection>, by certificate: Certificate) {
         let names: [[UInt8]] =
             switch node.settings.text(.tlsAuthClientsUser) {

@@ -34,7 +34,8 @@ extension ClientSockets {
         isFull || connection.pointee.descriptor >= shared.descriptors.clientDescriptorEnd
     }
 
-    /// False if the client has been refused. The command still has to pass the ACL.
+    /// Whether the client may run this command; always true unless it has a `ReservedPlace`. If false, the client has
+    /// been refused. An admitted command still has to pass the ACL.
     @inline(__always)
     func admits(
         _ command: Command.Reference?, _ arguments: Arguments, _ connection: UnsafeMutablePointer<ClientConnection>

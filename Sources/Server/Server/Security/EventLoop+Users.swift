@@ -21,7 +21,9 @@ extension EventLoop {
         for case let connection? in connections.slots { renewUser(connection) }
     }
 
-    /// `off` and a new password leave a connection alone, as in Redis, unless it logged in as a provisional user.
+    /// Applies the current definition of the client's user, and disconnects the client if the user is gone or may no
+    /// longer use its subscriptions or MONITOR. `off` and a new password leave a connection alone, as in Redis, unless
+    /// it logged in as a provisional user, during a join.
     func renewUser(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let session = connection.session
         let former = session.pointee.user

@@ -61,7 +61,8 @@ struct CertificateFiles {
 
     var hasIssuer: Bool { Files.permissions(issuerPath) != nil }
 
-    /// `secret` has the new root and this node's issuer below it.
+    /// Installs a new CA and a certificate under it. `secret` is JSON with the new root and this node's issuer below
+    /// it.
     func rotate(to secret: String) throws {
         let json = try JSONReader.read(secret)
         let root = try Certificate(pem: json["root"]?.string ?? "")
@@ -99,7 +100,8 @@ struct CertificateFiles {
         try finishReplacement()
     }
 
-    /// Also runs at startup, because a node cannot start with the key of one certificate and the text of another.
+    /// Renames a new key and certificate into place if they are pending. This also runs at startup, because a crash
+    /// between the renames leaves a key that does not match the certificate.
     func finishReplacement() throws {
         guard !certificatePath.isEmpty, hasIssuer, Files.permissions(certificatePath + Self.nextSuffix) != nil else {
             return

@@ -59,7 +59,8 @@ struct SecretKeeper: Sendable {
         throw SettingsError(place: path, message: "its first line must be 64 hexadecimal digits")
     }
 
-    /// `store` writes records unless the node rejects writes.
+    /// The thread's loop, which never returns. It calls `store` with the node keys that the cluster's records lack;
+    /// `store` does nothing while the node rejects writes.
     mutating func run(peers: PeerControl, store: (ClusterRecords) -> Void) {
         while true {
             let joiners = control.joiners.takeAll()
@@ -138,7 +139,7 @@ struct SecretKeeper: Sendable {
         if trust.nodeKeys != saved { try Files.replaceDurably(listPath, with: trust.nodeKeys.text, isSecret: false) }
     }
 
-    /// The file is read each time, so that another program may replace it too.
+    /// Updates the accepted peer secrets. Their file is read each time, so that another program may replace it too.
     private mutating func readSecrets() throws {
         let settings = node.settings
         let path = settings.text(.peerSecretFile)

@@ -35,7 +35,8 @@ struct SecretRotator {
         return secret == .certificates && !CertificateFiles(node.settings).hasIssuer ? Rotation.foreignCertificate : nil
     }
 
-    /// Returns whether a file has changed.
+    /// Carries out the latest rotation of `secret` in `records`, which `key` decrypts. Returns whether a file has
+    /// changed.
     func follow(_ secret: Rotation.Secret, in records: ClusterRecords, key: KeyPair) throws -> Bool {
         let path = node.settings.text(option(of: secret))
         guard !path.isEmpty else {

@@ -6,7 +6,7 @@ import Synchronization
 struct SentinelWatch {
     private var named: SentinelView.Member?
 
-    /// Nil unless another node is named than at the last call.
+    /// The former and the new node to which Sentinel clients are sent; nil if that has not changed since the last call.
     mutating func takeSwitch(on node: Node) -> (from: SentinelView.Member, to: SentinelView.Member)? {
         // Without peers, the named node never changes.
         guard node.cluster.withLock({ $0.entrance != nil }), let now = SentinelView(node, localAddress: "").named,
@@ -17,7 +17,8 @@ struct SentinelWatch {
 }
 
 extension EventLoop {
-    /// Subscribers get +switch-master. If this node was the named one, its other clients are closed, so that they ask again.
+    /// Tells Sentinel subscribers by +switch-master when another node is named as master. If this node was the master,
+    /// its other RESP clients are closed, so that they ask a Sentinel again.
     func announceSentinelSwitch() {
         guard let (former, named) = sentinels.takeSwitch(on: node) else { return }
         let wasNamed = former.number == node.id

@@ -11,7 +11,7 @@ import A2Strong
 import Synchronization
 
 extension ProcessState {
-    /// No loop runs a command that it admitted under an earlier `KeyspaceRegistry.generation`.
+    /// The lowest `KeyspaceRegistry.generation` that the loops have adopted. No loop runs a command of an earlier one.
     var followedKeyspaceGeneration: UInt64 {
         counters.map { $0.keyspaceGeneration.load(ordering: .acquiring) }.min() ?? 0
     }

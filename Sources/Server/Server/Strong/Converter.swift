@@ -88,7 +88,8 @@ final class Converter {
 
     // MARK: The attempt
 
-    /// Nil if the keyspace is dropped, or a later attempt has begun.
+    /// Reports to the owner and follows its answers until the attempt ends, and returns the outcome. Nil if the
+    /// keyspace is dropped, or a later attempt has begun.
     private func takePart() -> ConversionOutcome? {
         prepare()
         while let entry {
@@ -129,7 +130,8 @@ final class Converter {
     private func prepare() {
         let contents = node.cluster.keyspaces.contents
         report.held = node.cluster.holdings.view.own.held
-        // The log of a restored backup does not know that the attempt is over.
+        // Fail a RELEASE whose outcome the catalog already has: a keyspace's log from a restored backup does not know
+        // that it is over.
         if let outcome = entry?.outcome, !report.order.isAdoption { fail(outcome.failure) }
         if report.order.isAdoption {
             guard contents.stances[id] == nil else { return }
@@ -166,7 +168,8 @@ final class Converter {
         }
     }
 
-    /// The tier or eviction may make room for the second copy. The conversion waits for that only before the freeze.
+    /// Fails the attempt if memory is too full for a second copy of the keys: at once, or after a while if the tier or
+    /// eviction may make room. Copying pauses meanwhile, but only before the freeze.
     private func checkMemory() {
         let now = SystemClock.monotonicMilliseconds
         fullSinceMilliseconds = node.memory.isFullForStrongKeys ? fullSinceMilliseconds ?? now : nil
@@ -216,7 +219,8 @@ final class Converter {
         }
     }
 
-    /// `wasFrozen`: the batch was asked for after the freeze.
+    /// Does this member's next step of a RELEASE. `wasFrozen` means that the answer's batch was requested after the
+    /// freeze.
     private func release(_ answer: OwnerAnswer, wasFrozen: Bool) {
         let copied = state.partitions(copiedBy: node.id)
         if report.stage >= .frozen {
@@ -290,7 +294,8 @@ final class Converter {
             || client.hasPassed(barrier, in: partitions)
     }
 
-    /// Puts all that this node has applied on its disk, and returns its versions. Nil if that takes too long.
+    /// Syncs everything that this node has applied, once `isPrepared` is true, and returns the version vectors of its
+    /// partitions. Nil if that takes too long.
     private func pledge(once isPrepared: () -> Bool = { true }) -> [VersionVector]? {
         var pledge = Pledge(awaitsDisk: !faults.contains(.reportsBeforeSync))
         var versions: [VersionVector]?
@@ -303,7 +308,8 @@ final class Converter {
         return versions
     }
 
-    /// Gives up before the owner would take this member for silent.
+    /// Waits until `isReady`, but returns false after three seconds, before the owner would consider this member
+    /// silent.
     private func waitBriefly(until isReady: () -> Bool) -> Bool {
         let end = SystemClock.monotonicMilliseconds + 3000
         while !isReady() {
@@ -336,7 +342,7 @@ final class Converter {
     }
 
     /// Deletes the hidden CRDT keys. Each partition's copier goes first, so that its other holders rarely find a key to
-    /// delete.
+    /// delete. Returns false if the keyspace is dropped or a later attempt begins first.
     private func cleanUp() -> Bool {
         let own = copiers.indices.filter { copiers[$0] == node.id }
         guard own.allSatisfy(deleteHiddenKeys) else { return false }
@@ -348,7 +354,8 @@ final class Converter {
     private func deleteHiddenKeys(in partition: Int) -> Bool {
         var position: UInt64? = 0
         while position != nil {
-            // After a later order, the keys under the prefix may be the new copies.
+            // Stop if a later conversion has been ordered, because the keys under the prefix may then be its new
+            // copies.
             guard awaitWritable(), entry?.order?.attempt == report.order.attempt else { return false }
             var names: [[UInt8]] = []
             client.visitNow(partition) { visit in

@@ -29,7 +29,7 @@ private struct RunQueue: Sendable {
     var sleepers: [WakeUp] = []
     private(set) var slots: [RunnerSlot] = []
     private(set) var ready = Fifo<RunnerSlot>()
-    /// No slot is due earlier.
+    /// A lower bound on the `dueMilliseconds` of the slots.
     private(set) var dueMilliseconds = Int64.max
     private var slotsByID: [KeyspaceID: RunnerSlot] = [:]
 
@@ -109,7 +109,8 @@ final class RunnerPool: Sendable {
             })
     }
 
-    /// Called on the voting thread. The runners come first: one has to serve before a loop learns of its route.
+    /// Passes events from the voting thread to the runners and the loops. The runners get theirs first, because a
+    /// runner has to serve a keyspace before a loop learns of the route to it.
     func distribute(_ events: [ConsensusEvent], loops: [Mailbox<LoopMessage>]) {
         var forRunners: [ConsensusEvent] = []
         var forLoops = [[ConsensusEvent]](repeating: [], count: loops.count)
@@ -233,7 +234,8 @@ final class RunnerPool: Sendable {
         voting.post(runner.takeOutputs())
     }
 
-    /// A voter with another state than the others would give wrong answers as their next owner.
+    /// Ends the process when a runner cannot replay an entry. A voter with another state than the others would give
+    /// wrong answers as their next owner.
     private func stop(_ runner: Runner, _ failure: ReplayFailure) -> Never {
         let culprit = Culprit.keyspace(name: runner.state?.definition.name ?? "")
         voting.host.logger.sayLast([

@@ -47,7 +47,8 @@ final class VotingControl: Sendable {
     private let listenerBox = Guarded<Listener>({ _ in })
     private let statusBox = Guarded<[KeyspaceStatus]>([])
 
-    /// How long an orderly stop waits for the hand-overs, and then for the disk. Without a disk, the keys are copied too.
+    /// How long an orderly stop waits until other voters own this node's keyspaces; longer without a disk, since the
+    /// keys are copied too. `closeMillisecondsMax` is how long it then waits for the disk.
     private var retireMillisecondsMax: Int64 { host.directory == nil ? 60_000 : 2500 + 5 * Int64(statuses.count) }
     private static let closeMillisecondsMax: Int64 = 10_000
 
@@ -57,7 +58,7 @@ final class VotingControl: Sendable {
         diskMailbox = Mailbox(try WakeUp())
     }
 
-    /// At most a tenth of a second old.
+    /// The statuses of the keyspaces as the voting thread last published them, at most a tenth of a second ago.
     var statuses: [KeyspaceStatus] {
         get { statusBox.withLock { $0 } }
         set { statusBox.withLock { $0 = newValue } }
@@ -120,7 +121,7 @@ final class VotingControl: Sendable {
         isDiskRunning.store(false, ordering: .releasing)
     }
 
-    /// The requests that arrive during one sync share the next.
+    /// The loop of the disk thread. The requests that arrive during one sync share the next.
     private func serve(_ store: StrongStore) throws(StorageError) {
         var maintenanceMilliseconds = Int64.min
         var scrubs = ScrubSchedule()

@@ -92,7 +92,8 @@ final class VotingThread {
         }
     }
 
-    /// The followers get the entries before this node's disk does, so that all syncs overlap.
+    /// Sends the messages, disk requests and events of a step. The followers get the entries before this node's disk
+    /// does, so that all syncs overlap.
     private func carryOut(_ output: ConsensusOutput) {
         for end in output.abandonedLinks { links.fail(end, reason: "it is silent or faulty") }
         for (message, node) in output.messages { links.queue(message, to: node) }

@@ -71,7 +71,8 @@ public struct ForeignSystem: Sendable {
     /// For the manual: the defaults that its options imply, and what else differs.
     public let introduction: String
     public let options: [ForeignOption]
-    /// If not empty, its variables have common names such as PEERS, and count only if one of these is set.
+    /// If not empty, the system's variables have common names such as PEERS, and are read only if one of these marker
+    /// variables is set too.
     var markers: [String] = []
 }
 

@@ -5,7 +5,8 @@
 public enum ForeignOptionTable {
     public static let systems = [a2db, quotaDB, a3store, atlas, crkv]
 
-    /// For a spelling that a2 has too, `value` must have the earlier system's form.
+    /// The option of an earlier system with this spelling, or nil. A flag that a2 has too matches only if `value` has
+    /// the earlier system's form.
     public static func row(spelled spelling: String, value: String? = nil) -> ForeignOption? {
         systems.lazy.flatMap(\.options).first { row in
             row.spellings.contains(spelling)

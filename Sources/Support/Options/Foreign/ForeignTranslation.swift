@@ -15,7 +15,8 @@ struct ForeignTranslation {
     private(set) var notes: [String] = []
     private(set) var warnings: [String] = []
 
-    /// Call in the order of precedence, weakest first.
+    /// Applies one option of an earlier system, or notes why it is ignored. Call in the order of precedence, weakest
+    /// first.
     mutating func apply(
         _ row: ForeignOption, _ spelling: String, _ value: String, from source: OptionSource,
         to settings: inout Settings
@@ -50,7 +51,8 @@ struct ForeignTranslation {
         }
     }
 
-    /// Call after all sources.
+    /// Applies the options that depend on others, and then the earlier systems' defaults. Call after all sources were
+    /// read.
     mutating func finish(_ settings: inout Settings) throws(SettingsError) {
         // In the order of the table, where a row may rely on those above it.
         for row in ForeignOptionTable.systems.flatMap(\.options) {

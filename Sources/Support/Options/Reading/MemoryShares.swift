@@ -30,7 +30,7 @@ public struct MemoryShares: Sendable {
         return max(processBytes - overheadBytes, maxmemory + maxmemory / 32, isExplicit ? 0 : processBytes / 2)
     }
 
-    /// The data together with the requests and replies that are under way.
+    /// The limit for the data together with the requests and replies that are under way.
     public var workingBytesMax: Int { processBytes - overheadBytes / 4 * 3 }
 
     /// Above this resident size, writes and merges wait. The rest is for what frees memory, for heartbeats and votes, and
@@ -42,7 +42,7 @@ public struct MemoryShares: Sendable {
 
     /// The large consumers of memory besides the data and the clients. Each waits, or gives up, at its share.
     public enum Consumer: String, CaseIterable, Sendable {
-        /// The unsent output of one link, and the frames of all links that wait for a gap to be filled.
+        /// The unsent output of one link. `heldFrames` is the frames of all links that wait for a gap to be filled.
         case link
         case heldFrames = "held_frames"
         /// A state that arrives on one link. A larger one goes to a temporary file.
@@ -57,7 +57,8 @@ public struct MemoryShares: Sendable {
         case changedKeys = "changed_keys"
     }
 
-    /// The shares follow `maxmemory` too, so that one script cannot take a large machine from a small node.
+    /// The consumer's share of memory. It also depends on `maxmemory`, so that one script on a small node cannot take
+    /// all of a large machine.
     public func bytes(for consumer: Consumer) -> Int {
         let maxmemory = min(settings.integer(.maxmemory), 1 << 56)
         let room = Self.fixedBytes + min(processBytes, maxmemory > 0 ? max(2 * maxmemory, 1 << 30) : .max) / 7

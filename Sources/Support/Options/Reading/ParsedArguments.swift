@@ -165,7 +165,7 @@ public struct ParsedArguments: Sendable {
         return Array(words)
     }
 
-    /// False unless this is a flag of an earlier system.
+    /// Reads a flag of an earlier system with its value. Returns false, and consumes nothing, for any other flag.
     private mutating func takeForeign(
         _ spelling: String, _ value: String?, _ rest: inout ArraySlice<String>
     ) throws(UsageError) -> Bool {

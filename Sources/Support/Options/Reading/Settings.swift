@@ -43,7 +43,8 @@ public struct Settings: Sendable {
         sources[option.rawValue] = source
     }
 
-    /// Asking for an option by the wrong type is a bug.
+    /// The value of an integer or size option; a percentage or default of maxmemory is resolved to bytes. Asking for an
+    /// option by the wrong type is a bug.
     public func integer(_ option: Option) -> Int {
         if option == .maxmemory, case .text(let share) = self[option] {
             return (integer(.memoryLimit) > 0 ? integer(.memoryLimit) : usableMemoryBytes) / 100
@@ -105,7 +106,7 @@ public struct Settings: Sendable {
         return name.isEmpty ? "node-\(max(integer(.nodeID), 1))" : name
     }
 
-    /// Nil for `all`.
+    /// The number of copies of each partition in a region; nil for `all`.
     public var copies: UInt8? { UInt8(text(.copies)) }
 
     public var percentiles: [Double] { list(.latencyPercentiles).compactMap(Double.init) }

@@ -92,7 +92,7 @@ extension Settings {
         return text
     }
 
-    /// The same as JSON.
+    /// The output of `--check-config --json`: the contents of `report`, as JSON.
     public var jsonReport: String {
         let lines = OptionTable.rows.filter { !$0.isCommandLineOnly }.map { row in
             let value = shown(row)

@@ -25,7 +25,8 @@ public struct RedisConfiguration: Sendable {
         hasFile = file != nil
     }
 
-    /// Adds to settings that have a2's own flags and variables already, and those win. Returns notes for the log.
+    /// Applies the directives to `settings`, which already has a2's own flags and variables. Those keep their values,
+    /// except that a flag of Redis overrides a variable. Returns notes for the log.
     public func apply(to settings: inout Settings) throws(SettingsError) -> [String] {
         guard hasFile || !lines.isEmpty else { return [] }
         try refuseActiveReplica()
@@ -116,7 +117,8 @@ public struct RedisConfiguration: Sendable {
         }
     }
 
-    /// Redis keeps nothing on disk only if both of its mechanisms are off.
+    /// Makes the node ephemeral if both `save` and `appendonly` are off, as Redis then keeps nothing on disk. Returns
+    /// notes for the log.
     private func choosePersistence(_ settings: inout Settings) -> [String] {
         guard settings.redis.values["save"] == "", settings.redis.values["appendonly"] != "yes",
             let line = lines.last(where: { $0.name == "save" }), settings.source(of: .ephemeral) == .standard
@@ -135,7 +137,8 @@ extension Settings {
         }
     }
 
-    /// CONFIG SET of a directive that is no option. Whether the node has a disk is decided at its start.
+    /// CONFIG SET of a directive that is no option. An ephemeral node refuses to turn on `save` or `appendonly`,
+    /// because a node gets its disk only at its start.
     mutating func change(_ name: String, to value: String, _ directive: RedisDirective) throws(ValueError) {
         switch directive {
         case .refused(let advice, let harmless):

@@ -94,7 +94,7 @@ public struct RedisSettings: Sendable, Equatable {
             .compactMap(path(of:))
     }
 
-    /// Redis changes into its directory, so relative paths begin there.
+    /// Resolves a relative path against Redis' `dir`, into which Redis changes; nil if there is no `directory`.
     func path(of name: String) -> String? {
         directory.map { name.hasPrefix("/") ? name : $0 + ($0.hasSuffix("/") ? "" : "/") + name }
     }

@@ -109,7 +109,7 @@ public struct Subcommand: Sendable {
     public let description: String
     public let examples: [(command: String, meaning: String)]
     public let manual: ManualNotes
-    /// A verb's subcommand, and the flags inherited from it.
+    /// For a verb, the name of its subcommand, whose flags are in `inheritedFlags`; nil for a subcommand.
     public private(set) var parentName: String?
     private var inheritedFlags: [CommandFlag] = []
 
@@ -150,7 +150,7 @@ public struct Subcommand: Sendable {
         flags + inheritedFlags + [CommandFlag("help", letter: letterHNamesHost ? nil : "h", "Show help and exit.")]
     }
 
-    /// `bench converge`.
+    /// The words that follow `a2` on the command line, such as `bench converge`.
     public var path: String { (parentName.map { $0 + " " } ?? "") + name }
 
     /// Whether `-h VALUE` names a host, as in Redis' tools; a `-h` at the very end asks for help all the same.

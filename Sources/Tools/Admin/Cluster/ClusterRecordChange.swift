@@ -72,7 +72,8 @@ struct ClusterRecordChange {
 
     var hasSucceeded: Bool { outcomes.allSatisfy { [.done, .unreachable].contains($0.outcome) } }
 
-    /// Returns the exit status.
+    /// Prints each member's outcome, and returns the exit status. With `needsAll`, an unreachable member is a failure
+    /// too.
     func report(_ result: String, _ tool: Tool, needsAll: Bool = false, details: JSONValue = [:]) -> Int32 {
         let done = outcomes.filter { $0.outcome == .done }.map(\.name)
         let unreachable = outcomes.filter { $0.outcome == .unreachable }.map(\.name)

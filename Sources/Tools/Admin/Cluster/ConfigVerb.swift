@@ -21,7 +21,8 @@ enum ConfigVerb {
         }
     }
 
-    /// The time makes each record a change, so that setting the same value again ends a node's own CONFIG SET.
+    /// The records that set these options. Each includes the current time, so that setting the same value again is
+    /// still a change, which overrides a node's own CONFIG SET.
     static func records(setting values: [Option: String]) throws -> ClusterRecords {
         var records = ClusterRecords()
         for (option, value) in values {

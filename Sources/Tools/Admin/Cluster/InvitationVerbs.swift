@@ -61,7 +61,8 @@ enum InvitationVerbs {
         return try invite(old.name, identity: identity, host: host, survey: survey, tool: tool)
     }
 
-    /// A successor has none of the old node's promises, and gets a vote only from a quorum of the others.
+    /// Throws if a strong keyspace in which `old` votes has no quorum without it. A successor has none of the old
+    /// node's promises, and gets a vote only from a quorum of the others.
     private static func checkQuorums(without old: SurveyedMember, at endpoint: Endpoint) throws {
         let connection = try NodeAccess.connect(endpoint, tool: "cluster")
         let deadline = SystemClock.monotonicMilliseconds + electionMillisecondsMax
@@ -90,7 +91,8 @@ enum InvitationVerbs {
         for row in OptionTable.rows where row.isClusterWide && host.settings.source(of: row.option) != .standard {
             bundle.settings[row.name] = host.settings[row.option].text
         }
-        // The cluster's settings arrive with its data, which is too late for these two.
+        // Put these two cluster settings in the bundle: the others reach the joiner with the data, which is too late
+        // for these.
         let records = try ClusterSession(NodeAccess.connect(host.endpoint, tool: "cluster")).records()
         for option in [Option.copies, .peerAdmission] {
             if let value = records.setting(option) { bundle.settings[option.name] = value }

@@ -88,7 +88,8 @@ struct MemberSurvey {
     /// The peers of a node that has just died may report links to it for this long.
     private static let staleLinkMillisecondsMax: Int64 = 6000
 
-    /// Repeats the survey while that member has links but does not answer.
+    /// Returns a newer survey, repeated for a few seconds while the member `id` does not answer but peers still report
+    /// links to it.
     func withoutStaleLinks(to id: Int) throws -> MemberSurvey {
         let deadline = SystemClock.monotonicMilliseconds + Self.staleLinkMillisecondsMax
         var survey = self

@@ -76,7 +76,8 @@ struct NodeSetup {
 
     // MARK: Places
 
-    /// The configuration goes where `a2 serve` looks for it.
+    /// The path of the configuration file, which is where `a2 serve` looks for it, and the directory for the data and
+    /// the log.
     private static func places(_ arguments: ParsedArguments, _ environment: [String: String]) throws -> (String, String)
     {
         let (paths, isNamed) = ConfigurationFile.candidates(flag: arguments.configurationPath, environment: environment)
@@ -150,8 +151,8 @@ struct NodeSetup {
         if settings.source(of: option) == .standard { set(option, value) }
     }
 
-    /// Without TLS, so it takes no commands or passwords. It keeps its distance from the client port, so that several
-    /// nodes fit on one machine.
+    /// Sets the HTTP port for metrics unless the operator has. It has no TLS, so it takes no commands or passwords. It
+    /// is at a fixed offset from the client port, so that several nodes fit on one machine.
     private mutating func openMetricsPort() {
         guard settings.source(of: .http) == .standard, let host = settings.list(.bind).first?.drop(while: { $0 == "-" })
         else { return }

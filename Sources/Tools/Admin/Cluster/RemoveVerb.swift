@@ -63,7 +63,8 @@ enum RemoveVerb {
         return ExitStatus.success
     }
 
-    /// Returns false if no valid key has that name.
+    /// Revokes the node keys of `name` and, without --keep-secrets, records which secrets that machine knows. Returns
+    /// false if no valid key has that name.
     private static func revokeKeys(of name: String, at witness: SurveyedMember, _ tool: Tool) throws -> Bool {
         let session = try ClusterSession(connect(witness))
         let records = try session.records()
@@ -81,7 +82,7 @@ enum RemoveVerb {
         return true
     }
 
-    /// Returns false if the cluster reports no secrets of that machine.
+    /// Clears the record of the secrets that a removed machine knows. Returns false if the cluster has no such record.
     private static func forgetSecrets(of name: String, at witness: SurveyedMember) throws -> Bool {
         let session = try ClusterSession(connect(witness))
         let records = try session.records()
@@ -115,7 +116,8 @@ enum RemoveVerb {
         return try NodeAccess.connect(endpoint, tool: "cluster")
     }
 
-    /// Returns the member that has confirmed the removal, as `expel` does.
+    /// Has a running member hand over its data and leave, and shuts it down. Returns the member that has confirmed the
+    /// removal, as `expel` does.
     private static func drain(_ member: SurveyedMember, _ survey: MemberSurvey, _ tool: Tool) throws -> SurveyedMember {
         if tool.has("stopped") { throw refusal("\(member.name) is not stopped") }
         let witness = survey.members.first {
@@ -162,7 +164,8 @@ enum RemoveVerb {
         }
     }
 
-    /// A warning if no other node has some of the member's partitions. A2.EXPEL refuses that without FORCE.
+    /// Throws if the member has the only copy of a partition, as A2.EXPEL would refuse. With --force it returns a
+    /// warning instead. Empty if there is no such partition.
     private static func lastCopies(on member: SurveyedMember, _ survey: MemberSurvey, _ tool: Tool) throws -> String {
         guard survey.first.isSpread else { return "" }
         let placement = try connect(survey.first).placement()
@@ -180,7 +183,8 @@ enum RemoveVerb {
         }
     }
 
-    /// A voter is replaced before it leaves, which needs automatic voters and a quorum.
+    /// Throws unless the member can be replaced as a voter before it leaves: each of its strong keyspaces must have
+    /// automatic voters, all of them up.
     private static func checkVotes(of member: SurveyedMember, at witness: SurveyedMember) throws {
         for keyspace in try keyspaces(of: member, connect(witness)) {
             let name = keyspace["name"]?.text ?? ""
@@ -213,7 +217,8 @@ enum RemoveVerb {
         return witness
     }
 
-    /// A node that is only restarting must not be expelled, so this waits for the failure detector.
+    /// Repeats the survey until the failure detectors of the other members have given up on `member`, and throws at any
+    /// sign of life. A node that is only restarting must not be expelled.
     private static func surveyOnceGivenUp(_ member: SurveyedMember, _ first: MemberSurvey, _ tool: Tool) throws
         -> MemberSurvey
     {

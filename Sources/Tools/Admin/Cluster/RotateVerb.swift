@@ -52,7 +52,8 @@ enum RotateVerb {
 
     private static func refusal(_ reason: String) -> ToolFailure { .refused(reason + ". Nothing was changed") }
 
-    /// All valid keys, because an invited machine may not have started yet.
+    /// The keys for which the new secret is encrypted: all valid ones, even of non-members, because an invited machine
+    /// may not have started yet.
     private static func recipients(_ keys: NodeKeyList, members: [String], _ tool: Tool) throws -> [PublicKey] {
         for name in members where keys.validKeys(of: name).isEmpty {
             throw refusal("\(name) has no key of its own: start it with --peer-key-file")
@@ -79,7 +80,8 @@ enum RotateVerb {
             else { continue }
             throw refusal("\(member.name): \(obstacle)")
         }
-        // The files of the nodes are the only other copy, and the operator may have no access to them.
+        // Away from the node's machine, demand --output: only the nodes' files have the new secret otherwise, and the
+        // operator may have no access to them.
         guard secret != .peerSecret, !tool.has("output"),
             try LocalNode.directory(
                 setting: session.connection.setting("data-dir") ?? "",

@@ -60,7 +60,8 @@ enum SetupVerbs {
         return given.isEmpty ? [found ?? "127.0.0.1"] : given
     }
 
-    /// Also returns the address from which this machine has reached the cluster.
+    /// Exchanges the token for the cluster's files and settings. Also returns the address from which this machine has
+    /// reached the cluster.
     private static func redeem(_ token: JoinToken, for key: PublicKey, at inviter: Endpoint) throws -> (
         JoinBundle, ownAddress: String?
     ) {
@@ -79,7 +80,8 @@ enum SetupVerbs {
         return (try JoinBundle(parsing: reply.text ?? ""), own)
     }
 
-    /// New timestamps and a new cluster id keep the copy from ever merging with the cluster that was backed up.
+    /// Restores a backup into the new node's data directory. New timestamps and a new cluster id keep the copy from
+    /// ever merging with the cluster that was backed up.
     private static func restore(_ backup: String, _ setup: inout NodeSetup) throws {
         guard !setup.settings.flag(.ephemeral) else { throw UsageError("--from and --ephemeral cannot be combined") }
         let directory = setup.settings.text(.dataDir)

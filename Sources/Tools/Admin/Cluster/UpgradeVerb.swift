@@ -40,7 +40,8 @@ enum UpgradeVerb {
         return older.isEmpty ? ExitStatus.success : ExitStatus.negative
     }
 
-    /// A member's own answer may be newer than what it has announced to the others.
+    /// Each member's format levels. A member's own answer is preferred, since it may be newer than what it has
+    /// announced.
     private static func rows(_ connection: Connection) throws -> [Row] {
         let announced = try connection.ask("A2.FORMAT").elements ?? []
         return try MemberSurvey(connection.endpoint).members.map { member in
@@ -51,11 +52,13 @@ enum UpgradeVerb {
         }
     }
 
-    /// Waits for the members that have a link. The others adopt the level when they return.
+    /// Raises the format level, and waits until the members that have a link use it. The others adopt it when they
+    /// return.
     private static func raise(to target: Int64, _ connection: Connection) throws -> [Row] {
         let deadline = SystemClock.monotonicMilliseconds + waitMillisecondsMax
         while true {
-            // An announcement may still be on its way to this node.
+            // An ERR reply is retried, because a member's announcement of its new release may still be on its way to
+            // this node.
             let refusal = try connection.call("A2.UPGRADE", "\(target)").errorText
             if let refusal, !refusal.hasPrefix("ERR") { throw ToolFailure.refused(refusal) }
             let rows = try rows(connection)

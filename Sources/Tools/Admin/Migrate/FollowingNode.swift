@@ -46,7 +46,7 @@ struct FollowingNode {
         return sources.indices.map { Shard(fields: InfoText.parts(of: info["a2_source_shard\($0)"] ?? "")) }
     }
 
-    /// Returns the number of keys that were loaded.
+    /// Waits until the initial copy of every shard is complete, and returns the number of keys that were loaded.
     func awaitTransfer(_ progress: Progress) throws -> Int64 {
         defer { progress.end() }
         var linked = SystemClock.monotonicMilliseconds

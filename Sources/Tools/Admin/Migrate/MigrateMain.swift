@@ -288,7 +288,8 @@ private struct MigrationRun {
         tool.print("point all clients at the source, then run this command with --cancel instead of --back")
     }
 
-    /// Returns the keys that change too often to be compared while the source is open.
+    /// Compares the source with the cluster's copy, and throws if keys differ. Returns the keys that change too often
+    /// to be compared while the source accepts writes.
     private func verify(_ server: LiveRedis) throws -> [WaitedKey] {
         let node = FollowingNode(target.connection, sources: server.connections)
         var copy = try LiveRedis(target.connection, ImportRules(tool), tool, isFollower: true)

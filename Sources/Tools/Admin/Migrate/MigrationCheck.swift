@@ -147,7 +147,8 @@ struct MigrationCheck {
         if tool.has("yes") { report(obstacle: text) } else { tool.print("note: \(text)") }
     }
 
-    /// The nodes present their own certificates to the source, and not that of this tool.
+    /// Reports an obstacle for each node without a certificate if the source demands one. The nodes present their own
+    /// certificates to the source, not that of this tool.
     private mutating func checkCertificates(for connection: Connection) throws {
         guard let anonymous = connection.endpoint.withoutCertificate else { return }
         if (try? NodeAccess.connect(anonymous, tool: "migrate").call("PING")) != nil { return }
@@ -171,7 +172,8 @@ struct MigrationCheck {
         }
     }
 
-    /// All databases share the libraries.
+    /// Checks the source's function libraries for uses of SELECT and for names that the cluster already has, because
+    /// all databases share the libraries.
     private mutating func checkLibraries() throws {
         let own = try KeyFetcher(target.connection).libraries()
         let libraries = (try? KeyFetcher(source.connections[0]).libraries()) ?? []

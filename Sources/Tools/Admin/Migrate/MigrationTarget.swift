@@ -76,7 +76,8 @@ struct MigrationTarget {
         throw ToolFailure.refused("\(connection.endpoint): \(error.replacing("FORCE", with: "--force"))")
     }
 
-    /// CONFIG SET on every member. A password must not travel in the replicated data, which reaches all backups.
+    /// Runs CONFIG SET with these names and values on every member that answers, and warns about the others. Cluster
+    /// settings are not used, because a password must not enter the replicated data, which reaches all backups.
     func configureAll(_ pairs: [String]) throws {
         if pairs.isEmpty { return }
         let command = (["CONFIG", "SET"] + pairs).map { Array($0.utf8) }
@@ -110,7 +111,7 @@ struct MigrationTarget {
             progress.show("\(status["phase"]): \(obstacle)")
             MigrationHost.sleep(milliseconds: 20)
         }
-        // The fields of one reply are not read at the same moment.
+        // Read the status once more, because the fields of one reply are not taken at the same moment.
         return try status()
     }
 

@@ -30,7 +30,7 @@ struct WorkloadVerdict {
     }
 
     private(set) var findings: [Finding] = []
-    /// With these instead of the given keyspaces, there would be no finding.
+    /// The strong keyspaces to use in place of the given ones, so that there would be no finding.
     private(set) var proposals: [KeyspaceDefinition]
 
     init(_ workload: WorkloadSummary, keyspaces: [KeyspaceDefinition], isSpread: Bool, needsProof: Bool = false) {
@@ -46,9 +46,11 @@ struct WorkloadVerdict {
         // Repeats, because a proposed keyspace may cover only part of another group of keys that are used together.
         while let use = uses.first(where: { needsCure($0, under: proposals) }) {
             let common = WorkloadSummary.commonPrefix(use.prefixes.map(WorkloadSummary.family))
-            // The option is pasted into a shell, and a client has chosen these bytes.
+            // Keep only bytes that are safe in quotes: the option is pasted into a shell, and a client has chosen the
+            // prefix.
             let quotable = common.prefix { 33..<127 ~= $0 && $0 != UInt8(ascii: "'") }
-            // A library without a namespace may use any of its keys together, as Celery does only when a worker is lost.
+            // Without a prefix that ends in a colon, propose the whole database: a library without a namespace may use
+            // any of its keys together, even in rare cases, as Celery does when a worker is lost.
             let prefix = quotable.last == UInt8(ascii: ":") ? quotable : []
             proposals = (proposals + [KeyspaceDefinition(database: use.database, prefix: Array(prefix))]).outermost
         }

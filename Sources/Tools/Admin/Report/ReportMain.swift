@@ -60,7 +60,7 @@ public enum ReportMain {
         return try MemberSurvey(endpoints[endpoints.count - 1])
     }
 
-    /// Returns a line for each part that is missing.
+    /// Adds the member's reports to the archive, and returns a line for each part that could not be collected.
     private static func collect(from member: SurveyedMember, _ survey: MemberSurvey, into archive: inout TarArchive)
         -> [String]
     {
@@ -89,7 +89,8 @@ public enum ReportMain {
         return gaps
     }
 
-    /// A member that has not answered is asked through one of its peers.
+    /// Returns a function that runs a command on the member: directly, or by A2.RELAY through a peer if the tool cannot
+    /// connect to it.
     private static func route(to member: SurveyedMember, _ survey: MemberSurvey) throws -> ([String]) throws ->
         ReplyValue
     {

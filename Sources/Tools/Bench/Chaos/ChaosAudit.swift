@@ -13,7 +13,7 @@ struct ChaosAudit {
     /// Runs commands on a node until they succeed.
     let ask: (Int, [[String]]) throws(ToolFailure) -> [ReplyValue]
 
-    /// Nil once every region has its copies of every partition, and all of them show the same data.
+    /// Describes the first partition that lacks copies in a region, or whose copies differ; nil if there is none.
     func disagreement() throws(ToolFailure) -> String? {
         var holders = [[(member: Int, digest: String)]](repeating: [], count: Slots.partitionCount)
         for member in regions.joined() {

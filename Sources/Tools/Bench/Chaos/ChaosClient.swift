@@ -20,7 +20,8 @@ final class ChaosClient {
         }
     }
 
-    /// The simulation of whole nodes decides from this whether a fault explains an error, or a later loss.
+    /// A call that this client has made. The simulation of whole nodes decides from it whether a fault explains an
+    /// error, or a later loss.
     struct Call {
         let commands: [[String]]
         /// Nil after a regular reply.
@@ -91,7 +92,8 @@ final class ChaosClient {
         lastCall?.changed = (key, element)
     }
 
-    /// Returns the element if its write was acknowledged.
+    /// Writes a new element of this kind, and records the outcome in the ledger. Returns the element if its write was
+    /// acknowledged.
     @discardableResult
     func add(_ kind: WriteKind) -> (key: LedgerKey, element: Int)? {
         let element = board.ledger.withLock { $0.newElement() }

@@ -88,7 +88,7 @@ final class ChaosCluster {
         for member in members { try start(member) }
     }
 
-    /// Returns the password.
+    /// Creates the cluster's certificates, password and peer secret, and returns the password.
     private static func createSecrets(_ processes: NodeProcesses) throws(ToolFailure) -> String {
         try processes.runTool(["certificates", "authority", "--dir", processes.path])
         try processes.runTool(["certificates", "server", "--dir", processes.path, "localhost", "127.0.0.1"])
@@ -108,7 +108,8 @@ final class ChaosCluster {
         return member
     }
 
-    /// Small segments and frequent snapshots let a short run fill a disk, and restart from a snapshot.
+    /// Starts the member's process. Small segments and frequent snapshots let a short run fill a disk, and restart from
+    /// a snapshot.
     func start(_ member: Member) throws(ToolFailure) {
         let slot = slots[member.slot]
         let path = processes.path
@@ -226,7 +227,8 @@ final class ChaosCluster {
             && steadyMembers.count { slots[$0.slot].region == slots[member.slot].region } > 1
     }
 
-    /// Every other node has to accept writes to many partitions, with each consistency that its region can keep.
+    /// Reports a violation unless each steady member except `failed` soon accepts writes to many partitions, with each
+    /// consistency that its region can keep.
     func checkAvailability(without failed: Member? = nil) throws(ToolFailure) {
         let end = SystemClock.monotonicMilliseconds + Self.unavailableMillisecondsMax
         let writes = (0..<32).map { ["SET", "availability:\($0)", "1"] }
@@ -250,7 +252,8 @@ final class ChaosCluster {
 
     // MARK: Membership
 
-    /// The node stops in order, because writes that only a lost disk has could not be accounted for.
+    /// Stops a member for good, and checks that the others remain available. It gets an orderly shutdown, because
+    /// writes that only a lost disk has could not be accounted for.
     func lose(_ member: Member) throws(ToolFailure) {
         try checkCounters(of: member)
         members.removeAll { $0 == member }
@@ -271,7 +274,7 @@ final class ChaosCluster {
         nodeIDs.contains(255) ? [] : slots.filter { slot in !members.contains { $0.slot == slot.index } }
     }
 
-    /// A region shrinks to one node less than it had at the start, but never to none.
+    /// The members that may leave: a region may shrink to one node less than it had at the start, but never to none.
     var dispensableMembers: [Member] {
         members.filter { members(inRegion: slots[$0.slot].region).count >= max(layout.nodesPerRegion, 2) }
     }

@@ -63,7 +63,8 @@ struct ChaosLedger: Sendable {
         return found
     }
 
-    /// Each call was admitted at some time between its start and its end, so only whole calls within a window count.
+    /// The most calls that the rate limit has admitted within one window. A call was admitted at some time between its
+    /// start and its end, so only calls that lie wholly within the window count.
     var mostAdmittedInWindow: Int {
         let sorted = admissions.sorted { $0.startMilliseconds < $1.startMilliseconds }
         let counts = sorted.indices.map { first in

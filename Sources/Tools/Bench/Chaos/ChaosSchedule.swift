@@ -102,7 +102,8 @@ final class ChaosSchedule {
         show(event.line)
     }
 
-    /// A join needs a vacant slot and a leave a dispensable node, so the opposite change may have to come first.
+    /// Begins a join or a leave. A join needs a vacant slot and a leave a dispensable node, so the opposite change may
+    /// have to come first.
     private func changeMembership(_ fault: ChaosFault) throws(ToolFailure) {
         try cluster.finishChange()
         let isPossible = fault == .join ? !cluster.vacantSlots.isEmpty : !cluster.dispensableMembers.isEmpty
@@ -176,7 +177,8 @@ final class ChaosSchedule {
         }
     }
 
-    /// A node has preallocated log segments, so it notices a full disk only once they are used up. Returns whether it has.
+    /// Simulates a full disk, and writes until the node has used up its preallocated log segments, since it notices
+    /// only then. Returns whether it has noticed.
     private func fillDisk(of member: Member) throws(ToolFailure) -> Bool {
         try cluster.ask(member, [["A2.DEBUG", "DISK", "FULL"]])
         let session = cluster.session(member)

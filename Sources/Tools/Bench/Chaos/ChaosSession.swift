@@ -39,7 +39,8 @@ final class ChaosSession {
 
     func run(_ words: String...) -> Outcome { run([words]) }
 
-    /// Several commands must be reads, or one transaction.
+    /// Sends the commands as a pipeline, connecting first if necessary. They share one outcome, so if there are
+    /// several, they must be reads or one transaction.
     func run(_ commands: [[String]]) -> Outcome {
         if connection == nil {
             do { connection = try Connection(endpoint, protocolVersion: .two) } catch {

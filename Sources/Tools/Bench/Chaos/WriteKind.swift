@@ -76,7 +76,8 @@ struct LedgerKey: Hashable, Sendable {
         }
     }
 
-    /// The reply is 1 if the node had the element, and otherwise 0. Nil for a kind without removals.
+    /// The command that removes the element; nil for a kind without removals. Its reply is 1 if the node had the
+    /// element, and otherwise 0.
     func removal(of element: Int, pads: Bool) -> [String]? {
         let text = text(of: element, pads: pads)
         return switch kind {
@@ -90,7 +91,8 @@ struct LedgerKey: Hashable, Sendable {
         }
     }
 
-    /// `attempted` has every element that a client has sent, and `expected` those that must be present.
+    /// The commands that read the key's elements. `attempted` has every element that a client has sent, and `expected`
+    /// those that must be present.
     func reads(attempted: [Int], expected: [Int]) -> [[String]] {
         switch kind {
         case .string: [["MGET"] + attempted.map(stringName)]

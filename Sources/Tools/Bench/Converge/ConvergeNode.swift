@@ -92,7 +92,7 @@ struct ConvergeConnections {
         var lagMilliseconds: Int64 = 0
     }
 
-    /// The backlog of the node furthest behind.
+    /// The most pending frames, pending bytes and lag that any node reports for a peer. Each is a separate maximum.
     func backlog() throws(ToolFailure) -> Backlog {
         var most = Backlog()
         for peer in try peers() {

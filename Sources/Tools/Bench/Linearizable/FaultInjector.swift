@@ -63,7 +63,8 @@ final class FaultInjector {
         }
     }
 
-    /// Mostly the owner, since its failure is the hard case; sometimes with its whole region.
+    /// The indexes of the nodes that the fault strikes: usually the keyspace's owner, since its failure is the hard
+    /// case, and sometimes its whole region. An outage strikes all; for a handover, this is the next owner.
     private func victims(of fault: Fault, owner: Int?) -> [Int] {
         let any = random.below(nodes.count)
         if fault == .outage { return Array(nodes.indices) }

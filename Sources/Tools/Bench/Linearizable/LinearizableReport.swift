@@ -22,7 +22,7 @@ struct LinearizableReport {
     private var totals: [ObjectKind: KindTotals] = [:]
     /// The first violation of each kind of object.
     private var explanations: [String] = []
-    /// For each fault, the longest time until the next fault in which no write succeeded.
+    /// For each fault, the longest stretch without a successful write between its start and the next fault.
     private var pausesMilliseconds: [Int64] = []
 
     init(

@@ -51,7 +51,8 @@ struct LinearizableVerb {
         return report.isPassed ? 0 : 1
     }
 
-    /// Returns the name of the strong keyspace that the keys are in. Without --key-prefix it creates one.
+    /// Returns the name of the strong keyspace that the keys are in, which it creates unless --key-prefix is given. Nil
+    /// if the keys under --key-prefix are not strong.
     private func prepareKeyspace(named name: String, prefix: String, on target: LoadTarget) throws(ToolFailure)
         -> String?
     {

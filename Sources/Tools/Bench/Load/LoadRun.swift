@@ -45,7 +45,7 @@ struct LoadResult: Sendable {
     var signal: Int32
 
     var replies: Int64 { totals.reduce(0) { $0 + $1.replies } }
-    /// Including the warm-up, for the server's cost per request.
+    /// The number of replies including those of the warm-up. The server's cost per request is computed from it.
     var allReplies: Int64 { replies + workers.reduce(0) { $0 + $1.unmeasuredReplies } }
     var errorCount: Int64 { errors.values.reduce(0, +) }
     var nulls: Int64 { totals.reduce(0) { $0 + $1.nulls } }
@@ -72,7 +72,7 @@ struct LoadResult: Sendable {
 
     var all: LoadCounts { totals.reduce(into: LoadCounts()) { $0.add($1) } }
 
-    /// How long a step of the ramp has lasted: the run may have ended before.
+    /// How long a step of the ramp has lasted. That is less than planned, or 0, if the run ended early.
     func seconds(ofStep step: Int) -> Double {
         let length = plan.rampSteps[step].seconds
         return min(max(seconds - length * Double(step), 0), length)
@@ -141,7 +141,7 @@ enum LoadRun {
         }
     }
 
-    /// Starts the run once all workers are connected, and waits for them. Returns the signal that ended it, if any.
+    /// Starts the run once all workers are connected, and waits for them. Returns the signal that ended the run, or 0.
     private static func watch(
         _ board: RunBoard, _ interruption: StopSignals?, _ watcher: Watcher
     ) throws(SystemError) -> Int32 {

@@ -67,7 +67,7 @@ struct LoadVerb {
 }
 
 extension LoadPlan {
-    /// The same clients, going through the keys as fast as they can.
+    /// A copy of this plan in which the same clients go through the keys in order, as fast as they can.
     func inKeyOrder(requests: Int) -> LoadPlan {
         var plan = self
         plan.requests = requests

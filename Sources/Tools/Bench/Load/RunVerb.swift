@@ -133,7 +133,8 @@ struct RunVerb {
         }
     }
 
-    /// Strings and counters use different keys. If only counters are written, reads use those too.
+    /// The plan for `--mix`. Strings and counters use different keys. If only counters are written, reads use the
+    /// counters' keys too.
     private func mixPlan() -> LoadPlan {
         let name = options.mix.map { "\($0.test.name)=\($0.weight)" }.joined(separator: ",")
         let counters = Set(options.mix.map(\.test).filter { $0.keyPrefix == "counter:" }.map(\.name))

@@ -28,13 +28,14 @@ struct ServerFacts: Sendable {
     let before: InfoText?
     var after: InfoText?
 
-    /// Between the two readings.
+    /// The processor time that the server used between `before` and `after`; nil if either lacks the figure.
     var cpuMicroseconds: Double? {
         guard let before = before?.cpuMicroseconds, let after = after?.cpuMicroseconds else { return nil }
         return after - before
     }
 
-    /// INFO, nil where the server has none. The default sections and those a2 adds on request.
+    /// Reads all sections of the server's INFO; nil if it has no INFO. Warns once about a server that is not a release
+    /// build.
     static func read(_ target: LoadTarget) throws(ToolFailure) -> InfoText? {
         let connection = try ControlConnection(target)
         guard case .bulk(let text) = try info(connection) else { return nil }

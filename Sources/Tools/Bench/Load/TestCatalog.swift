@@ -7,7 +7,8 @@ public struct CatalogTest: Sendable {
     /// The test's name in reports.
     public let title: String
     public let template: CommandTemplate
-    /// A test to run beforehand if this one is first, so that there is data to read.
+    /// The name of a test that is run first, unless it already precedes this one, so that there is data to read; nil if
+    /// none is needed.
     public let preparation: String?
     /// Whether the test runs when no test is named.
     public let isDefault: Bool

@@ -90,7 +90,7 @@ struct VersusVerb {
         return match
     }
 
-    /// A server that answers with errors would look fast.
+    /// The figures of one round. Throws if there were errors or wrong replies, because such a server would look fast.
     private func figures(of result: LoadResult) throws(ToolFailure) -> Figures {
         guard result.errorCount == 0, result.mismatches == 0 else {
             let notes = RunText(result: result, options: options, servers: []).notes.joined(separator: "; ")

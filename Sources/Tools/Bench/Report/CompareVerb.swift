@@ -85,7 +85,8 @@ struct CompareVerb {
         if metric == .errors {
             return after.value > before.value ? .worse : after.value < before.value ? .better : .same
         }
-        // A single sample per run cannot be judged.
+        // These metrics are not judged: the maximum is a single sample per run, and the client's CPU time says nothing
+        // about the server.
         if metric == .maximum || metric == .clientCPU { return .unjudged }
         if before.value <= 0 || after.value <= 0 { return .same }
         let change = after.value / before.value - 1

@@ -75,7 +75,7 @@ public enum BenchMetric: Sendable, Hashable {
     case errors
     case errorRate
     case misses
-    /// Processor time per request.
+    /// Processor time per request, of the load generator and of the server.
     case clientCPU
     case serverCPU
 
@@ -154,7 +154,8 @@ public enum BenchMetric: Sendable, Hashable {
         }
     }
 
-    /// Nil where a run has no such number.
+    /// This metric's value in a run; nil if the run did not measure it. `serverCPU` is the value for the metric of that
+    /// name.
     func value(of result: LoadResult, serverCPU: Double?) -> Double? {
         let latency = result.latency
         switch self {

@@ -180,7 +180,8 @@ public struct HistogramLog {
             """
     }
 
-    /// Commas and line ends divide fields, so a tag has none.
+    /// Appends the line of one interval. Commas and white space in `tag` become underscores, because they would divide
+    /// fields.
     public mutating func add(tag: String, startSeconds: Double, lengthSeconds: Double, _ histogram: Histogram) {
         let tag = String(tag.map { $0 == "," || $0.isWhitespace ? "_" : $0 })
         let maximum = String(fixed: Double(histogram.maximum) / 1000, decimals: 3)

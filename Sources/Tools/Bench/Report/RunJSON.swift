@@ -40,7 +40,7 @@ enum RunJSON {
         return .object(members)
     }
 
-    /// Everything that was in effect, given or not.
+    /// All settings that were in effect, whether given as flags or left at their defaults.
     private static func settings(_ options: BenchOptions) -> JSONValue {
         let plan = options.basePlan
         let settings: JSONValue = [

@@ -80,7 +80,8 @@ struct RunText {
 
     // MARK: Latency
 
-    /// Ranges that grow by half, each with its share.
+    /// The latency distribution as text: a row for each range with its share of the requests. The ranges grow by half
+    /// from row to row.
     private var histogram: String {
         var rows: [(label: String, count: Int64)] = []
         var from = Int64(0)

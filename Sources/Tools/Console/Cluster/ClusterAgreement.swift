@@ -31,9 +31,9 @@ enum Agreement: Int, Comparable {
 
 /// One sample of a partition, bucket or key on each compared node.
 struct AgreementLook: Equatable {
-    /// In the order of the nodes; nil where the node has nothing.
+    /// Each node's digest of the partition, bucket or key, in the order of the nodes; nil where the node has nothing.
     var fingerprints: [String?]
-    /// The partition's version vectors.
+    /// Each node's version vector of the partition.
     var versions: [VersionVector]
 
     /// The nodes of a spread cluster that have no copy of the partition.
@@ -86,7 +86,7 @@ struct MissingWrites: Equatable {
     var node: Int
     var replica: Replica
     var partitions: Int
-    /// The age of the oldest known such write.
+    /// The age of the oldest write that the node is known to lack.
     var milliseconds: Int64
 }
 

@@ -6,7 +6,7 @@ import A2RESP
 
 final class ClusterComparison {
     struct Bounds: Equatable {
-        /// Limits on partitions and buckets examined and keys listed.
+        /// The limits on the partitions examined, the buckets examined in each, and the keys listed.
         var partitionsMax = 32
         var bucketsPerPartitionMax = 8
         var keysMax = 100
@@ -54,13 +54,15 @@ final class ClusterComparison {
 
     // MARK: Full comparison
 
-    /// Restarts without any node that stops answering, since samples of different node sets are not comparable.
+    /// Runs the comparison. If a node stops answering, starts again without it, since samples of different node sets
+    /// are not comparable.
     func run() -> DigestReading {
         while true {
             let count = places.count
             let before = cluster
             let result = attempt()
-            // The nodes whose replies were abandoned are not down, and half of a comparison proves nothing.
+            // After Ctrl-C, returns the earlier reading: the nodes whose replies were abandoned are not down, and half
+            // of a comparison proves nothing.
             if gatherer.isStopped() { return DigestReading(cluster: before, isInterrupted: true) }
             if places.count == count { return result }
         }
@@ -100,7 +102,8 @@ final class ClusterComparison {
         return result
     }
 
-    /// The roots include the strong keyspaces, but the partitions do not.
+    /// Compares the strong keyspaces separately, because the root digests include them but the partition digests do
+    /// not.
     private func compareKeyspaces(into result: inout DigestReading) {
         func digests(of names: [String]) -> [[String?]] {
             let replies = gatherer.replies(
@@ -309,7 +312,8 @@ final class ClusterComparison {
 
     // MARK: One key
 
-    /// Whether one key has diverged. If it differs, it is resampled after one lag interval.
+    /// Whether the copies of one key agree, and how long the verdict took. If they differ, they are resampled after one
+    /// lag interval. Nil if fewer than two nodes answer.
     func agreement(of key: [UInt8], database: Int) -> (agreement: Agreement, waitedMilliseconds: Int64)? {
         guard places.count > 1 else { return nil }
         let slot = key.withView { Slots.slot(of: $0) }

@@ -61,8 +61,8 @@ extension ClusterReading {
         return cuts
     }
 
-    /// Why two nodes have no link. Prefers the reason that `node` gives, unless that only says that the peer refuses
-    /// it.
+    /// Why two nodes have no link; nil if neither says. Prefers the reason that `node` gives, unless that only says
+    /// that the peer refuses it.
     private func reason(_ node: Int, _ other: Int) -> String? {
         let reasons = [(node, other), (other, node)].compactMap { near, far in
             nodes[near].peers.first { $0.id == nodes[far].id }?.reason

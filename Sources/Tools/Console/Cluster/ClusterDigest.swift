@@ -8,7 +8,7 @@ struct KeyDifference: Equatable {
     var partition: Int
     var bucket: Int
     var agreement: Agreement
-    /// By compared node; nil if the node lacks the key.
+    /// The key's fingerprint on each compared node; nil if the node lacks the key.
     var fingerprints: [String?]
     var nonHolders: Set<Int> = []
 
@@ -27,22 +27,23 @@ struct DigestReading: Equatable {
     var cluster: ClusterReading
     /// The a2 nodes that answered.
     var compared: [Node] = []
-    /// By partition; empty if the roots were equal.
+    /// The verdict for each partition; empty if the root digests were equal.
     var partitions: [Agreement] = []
-    /// From the last sample of the differing partitions.
+    /// The writes that nodes still lacked at the last sample of the differing partitions.
     var missing: [MissingWrites] = []
     var keys: [KeyDifference] = []
-    /// Differing keys not listed, and differing partitions not examined.
+    /// The number of differing keys that are not listed and, below, of differing partitions that were not examined.
     var keysOmitted = 0
     var partitionsOmitted = 0
     /// In a spread cluster, the number of partitions that none of the compared nodes holds.
     var partitionsWithoutCopy = 0
-    /// The strong keyspaces whose copies differ: the busy ones were being written, and the differing ones were not.
+    /// The strong keyspaces whose copies differ. Those in `busyKeyspaces` were being written during the comparison;
+    /// those in `differingKeyspaces` were not.
     var busyKeyspaces: [String] = []
     var differingKeyspaces: [String] = []
     /// The strong keyspaces for which a node gave no digest.
     var keyspacesOmitted: [String] = []
-    /// Between the first and the last sample.
+    /// The time between the first and the last sample.
     var waitedMilliseconds: Int64 = 0
     /// Ctrl-C has interrupted the comparison, so nothing counts as compared.
     var isInterrupted = false
@@ -52,7 +53,7 @@ struct DigestReading: Equatable {
         return partitions.count { $0 == agreement }
     }
 
-    /// Nil if fewer than two nodes were compared.
+    /// The worst verdict of the comparison; nil if fewer than two nodes were compared.
     var agreement: Agreement? {
         guard compared.count > 1 else { return nil }
         let worst = max(partitions.max() ?? .equal, keys.map(\.agreement).max() ?? .equal)

@@ -74,7 +74,8 @@ final class ClusterGatherer {
         return outcomes
     }
 
-    /// Sends the same requests to several nodes; returns only complete results.
+    /// Sends the same requests to the nodes at the indices `places`. Returns the replies by index, without the nodes
+    /// that failed.
     func replies(
         from places: [Int], _ requests: [[[UInt8]]], silenceMilliseconds: Int64? = nil
     ) -> [Int: [ClusterReply]] {
@@ -100,11 +101,12 @@ final class ClusterGatherer {
     final class Refresh {
         /// The indices of the queried nodes.
         fileprivate var asked: [Int]
-        /// A node gets at most one new address in a reading, so that peers which disagree cannot prolong it.
+        /// The nodes that got a new address during this reading. Each gets at most one, so that peers which disagree
+        /// cannot prolong the reading.
         fileprivate var moved: Set<Int> = []
         /// The nodes that have changed between the direct route and a relay, which each does at most once in a reading.
         fileprivate var rerouted: Set<Int> = []
-        /// A peer has tried to reach these nodes, and has failed.
+        /// The nodes that a peer has tried and failed to reach as a relay.
         fileprivate var unlinked: Set<Int> = []
         fileprivate(set) var links: [ClusterLink]
 
@@ -135,7 +137,8 @@ final class ClusterGatherer {
         }
     }
 
-    /// Nil while replies are pending, including those of newly discovered nodes and follow-up peer queries.
+    /// Takes the replies of `refresh`, and returns the completed reading. Nil while replies are pending; the call may
+    /// itself send further requests, such as to newly discovered nodes, so call it again.
     func finish(_ refresh: Refresh) -> ClusterReading? {
         guard !refresh.links.contains(where: \.isBusy) else { return nil }
         let withPeers = refresh.asked.filter { members[$0].hasPeers }
@@ -174,7 +177,8 @@ final class ClusterGatherer {
         return reading
     }
 
-    /// If no node answers, also tries the previously discovered nodes, once.
+    /// Adds the nodes that earlier views discovered, as a fallback when no node answers. Only the first call has an
+    /// effect.
     private func remember() {
         guard !hasRemembered else { return }
         hasRemembered = true
@@ -226,7 +230,9 @@ final class ClusterGatherer {
         return isFirst
     }
 
-    /// Marks the silent nodes that may well be running: they have links, or the console cannot reach their network.
+    /// Sets `isOutOfReach` for the discovered nodes that are silent but probably running: a peer reports a link with
+    /// them (not believed for those in `unlinked`), or the console has reached them or another node only through a
+    /// relay.
     private func markOutOfReach(except unlinked: Set<Int>) {
         let isBehindGateway = members.contains { $0.isRelayed && $0.reading.isAnswering && $0.isBehindGateway }
         for (place, member) in members.enumerated() {
@@ -260,7 +266,8 @@ final class ClusterGatherer {
         }
     }
 
-    /// Nil if the peer cannot be asked, or if a named node that has not answered yet has its address.
+    /// Creates the entry for a peer that `teller` reports. Nil if the peer cannot be asked, which adds it to
+    /// `unaddressed`, or if a named node that has not answered yet has its address.
     private func member(for peer: PeerReading, toldBy teller: GatheredNode) -> GatheredNode? {
         let gateway = relays ? members.first { $0.canRelay(to: peer.id) } : nil
         let endpoint = teller.link.endpoint.sibling(peer.clientAddress)
@@ -295,7 +302,8 @@ final class ClusterGatherer {
         }
     }
 
-    /// A replacement may have the old node's id at another address. Returns the places that got a new address.
+    /// Moves each silent node to the new client address that a linked peer reports, because a replacement may have the
+    /// old node's id at another address. Skips the indices in `done`, and returns those that moved.
     private func followMoves(except done: Set<Int>) -> [Int] {
         members.indices.filter { place in
             let old = members[place]
@@ -332,7 +340,8 @@ final class ClusterGatherer {
         unaddressed.removeAll { peer in members.contains { $0.reading.id == peer.id } }
     }
 
-    /// By node id, other servers last. Later discoveries are appended, so that indices stay stable.
+    /// Whether `members` has been sorted: by node id, with other servers last. Nodes discovered later are appended, so
+    /// that indices stay stable.
     private var isSorted = false
 
     private func sortOnce() {
@@ -346,7 +355,8 @@ final class ClusterGatherer {
         }.map(\.element)
     }
 
-    /// Also asks these addresses, for a named node that is down and cannot name its peers.
+    /// Pings these addresses in turn, and adds the first that answers. Used when the named node is down and cannot name
+    /// its peers.
     func guess(_ endpoints: [Endpoint]) {
         for endpoint in endpoints where member(at: endpoint) == nil {
             let link = ClusterLink(NodeRoute(endpoint: endpoint))
@@ -412,7 +422,8 @@ extension NodeReading {
             shards.filter(\.isMyself).map(\.address) + shards.filter { !$0.isMyself }.map(\.address).sorted()
     }
 
-    /// The node has read its clock between request and reply, so this is the least offset that explains its time.
+    /// Estimates the node's clock offset from the time in its INFO. The node read its clock at some moment between
+    /// request and reply, so the smallest offset that is consistent with the round trip is recorded.
     mutating func takeClock(roundTripMicroseconds: Int64, middleUnixMicroseconds: Int64) {
         roundTripMilliseconds = Double(roundTripMicroseconds) / 1000
         guard let theirs = information["server_time_usec"].flatMap({ Int64($0) }) else { return }

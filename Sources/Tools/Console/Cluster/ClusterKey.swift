@@ -6,13 +6,14 @@ enum ClusterKey {
 
     /// The requests for a key's type, deadline and metadata, in this order.
     static func firstRequests(_ key: [UInt8], of node: NodeReading) -> [[[UInt8]]] {
-        // TYPE is a placeholder for unsupported commands.
+        // TYPE is sent in place of a command that the server lacks, so that the replies keep their positions.
         ["TYPE", (node.majorVersion ?? 7) >= 7 ? "PEXPIRETIME" : "TYPE", node.isAnswering ? "A2.META" : "TYPE"].map {
             request($0, key)
         }
     }
 
-    /// Abbreviated and canonical: sets and hashes are sorted.
+    /// A key's value as a cell of the table. It is abbreviated, and sets and hashes are sorted so that equal values
+    /// look the same.
     static func valueCell(type: String, _ reply: ClusterReply) -> SideCell {
         if let error = reply.error { return SideCell(error) }
         if type == "string" || type == "ReJSON-RL", let bytes = reply.bytes {
@@ -63,8 +64,8 @@ enum ClusterKey {
         // Each node drops merge metadata independently, once every member has the write.
         let settled = Set(replies.compactMap { $0?["settled"]?.boolean })
         let isComparable = settled.count <= 1
-        // The elements of a collection have replicated stamps. The collection's own shows when this node last changed
-        // or loaded it.
+        // Only a string's stamp is the same on all nodes. A collection's own stamp shows when this node last changed or
+        // loaded it; the replicated stamps are on its elements.
         let isReplicated = replies.allSatisfy { ($0?["type"]?.text ?? "string") == "string" }
         var rows = [
             row("type") { reply in reply.isNull ? SideCell("absent", .null) : reply["type"]?.text.map { SideCell($0) }

@@ -42,10 +42,11 @@ final class ClusterLink {
     /// Text that occurs in the failure message if a node has accepted the connection but does not answer.
     static let noAnswer = "no answer within"
 
-    /// The views' connections of this process by address, so that they do not count themselves as clients.
+    /// The number of open `ClusterLink` connections of this process, by address, so that the views do not count them as
+    /// clients.
     private static let openCounts = Guarded<[String: Int]>([:])
 
-    /// Requests in one A2.RELAY. Fewer than it allows, to stay below its limit on the reply.
+    /// The most requests in one A2.RELAY. The command allows more, but their replies could exceed its size limit.
     private static let relayedTogetherMax = 32
 
     let route: NodeRoute
@@ -68,13 +69,14 @@ final class ClusterLink {
     private var connectMilliseconds: Int64 = 0
     private var silenceMilliseconds: Int64 = 0
     private var deadline: Int64 = 0
-    /// Monotonic nanoseconds: when the requests left and when their first reply came.
+    /// In monotonic nanoseconds: when the current batch was sent and, below, when its first reply came.
     private(set) var sentNanoseconds: Int64 = 0
     private(set) var firstReplyNanoseconds: Int64 = 0
-    /// Over all connections.
+    /// The number of commands sent, including those on earlier connections of this link.
     private(set) var commandsSent: Int64 = 0
 
-    /// Views label nodes and select databases themselves, and treat empty credentials as none.
+    /// Drops the endpoint's name and database, because views label nodes and select databases themselves. Empty
+    /// credentials are treated as none.
     init(_ given: NodeRoute) {
         var endpoint = given.endpoint
         endpoint.name = nil
@@ -94,7 +96,7 @@ final class ClusterLink {
 
     var isBusy: Bool { if case .none = outcome { true } else { false } }
 
-    /// Nil while no reply is awaited.
+    /// The socket events to poll for; nil while no reply is awaited.
     var interest: Readiness? { isBusy ? transport?.interest : nil }
 
     /// Starts a batch. The node has `connectMilliseconds` to answer the greeting, and afterwards may not be silent for
@@ -174,7 +176,8 @@ final class ClusterLink {
         try transport?.flush()
     }
 
-    /// A2.RELAY reads in the database of the connection, so SELECT stays with the gateway.
+    /// Appends the requests, wrapped in A2.RELAY commands. Leading SELECTs are sent to the gateway unwrapped, because
+    /// A2.RELAY reads in the database of the connection.
     private func appendRelayed(to nodeID: Int) {
         let selects = requests.prefix { $0.first == Array("SELECT".utf8) }
         for select in selects { append(select) }

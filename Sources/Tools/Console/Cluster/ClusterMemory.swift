@@ -10,12 +10,12 @@ struct ClusterNode {
 final class ClusterMemory {
     private(set) var nodes: [ClusterNode] = []
 
-    /// Keeps the known nodes if none answered.
+    /// Replaces the known nodes by `found`, unless none of those answered.
     func take(_ found: [ClusterNode]) {
         if found.contains(where: { !$0.reading.condition.isSilent }) { nodes = found }
     }
 
-    /// The node may have moved, so it must be rediscovered from its peers.
+    /// Forgets the node at this address. It may have moved, so it must be rediscovered from its peers.
     func forget(_ address: String) { nodes.removeAll { $0.endpoint.description == address } }
 
     func forgetAll() { nodes = [] }

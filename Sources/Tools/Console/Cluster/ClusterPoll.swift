@@ -7,9 +7,9 @@ struct ClusterLimits: Equatable {
     var connectMilliseconds: Int64 = 2000
     /// A shorter connect timeout for a discovered node, used if the node can also be asked through a peer.
     var peerConnectMilliseconds: Int64?
-    /// Before the first reply and between replies.
+    /// The longest wait for the first reply, and between replies.
     var silenceMilliseconds: Int64 = 2000
-    /// The same for requests that scan all of a node's data.
+    /// Replaces `silenceMilliseconds` for requests that scan all of a node's data.
     var digestMilliseconds: Int64 = 60_000
 }
 

@@ -20,8 +20,8 @@ struct ClusterQuestions {
 
     private var select: [[[UInt8]]] { database == 0 ? [] : [[Array("SELECT".utf8), Array("\(database)".utf8)]] }
 
-    /// The replies to requests about a key, by node; nil without an answer. A SELECT error replaces all of a node's
-    /// replies.
+    /// Sends requests about a key to the nodes at `places`, and returns the replies by node. A node that does not
+    /// answer, or refuses SELECT, has no entry and is marked as silent in `reading`.
     private func ask(
         _ reading: inout ClusterReading, _ places: [Int], _ requests: (Int) -> [[[UInt8]]]
     ) -> [Int: [ClusterReply]] {

@@ -57,7 +57,8 @@ public struct NodeReading: Equatable {
     var healthReports: [NodeHealth] = []
     var keysRepaired: Int64 = 0
     var keysDiverged: Int64 = 0
-    /// Negative until anti-entropy has compared every partition.
+    /// The age of the oldest anti-entropy comparison among the node's partitions. Negative until every partition has
+    /// been compared; nil if INFO lacks the field.
     var oldestComparisonMilliseconds: Int64?
     var comparisons: Int64 = 0
     /// At most one for each node id.
@@ -129,7 +130,7 @@ public struct NodeReading: Equatable {
 struct LinkReading: Equatable {
     enum State: Equatable {
         case up
-        /// The worse of both ends' reports.
+        /// The link is not up. The state is the worse of the two that its ends report.
         case impaired(LinkState)
         /// Neither end answers, or neither knows the other.
         case unknown
@@ -146,7 +147,7 @@ struct LinkReading: Equatable {
 
     static let unknown = LinkReading(state: .unknown)
 
-    /// Nothing arrives.
+    /// Whether the link is known to be closed, so that nothing arrives on it.
     var isCut: Bool { if case .impaired(let link) = state { !link.isOpen } else { false } }
 }
 
@@ -154,7 +155,8 @@ public struct ClusterReading: Equatable {
     public var nodes: [NodeReading] = []
     /// Members that the console could not query, because peers do not know their client address.
     var unaddressed: [PeerReading] = []
-    /// The flags with which the tool was connected.
+    /// The connection flags of the tool's command line. They are inserted into suggested commands, so that these reach
+    /// the same node.
     var connectionFlags = ""
 
     /// The link from `writer` to `reader`.
@@ -224,8 +226,9 @@ public struct ClusterReading: Equatable {
         health.remarks.map { "\($0.place): \($0.evidence)" + ($0.key.map { ": " + ViewText.key($0) } ?? "") }
     }
 
-    /// Whether the findings of every node are known. A node that this tool cannot ask may report through its peers, but
-    /// they keep its last report for a while, so that counts only if they can still reach the node.
+    /// Whether the findings of every node are known. A silent node's report may come through its peers, but they keep
+    /// it for a while after a failure. So it is accepted only if the node is merely out of this tool's reach, or denies
+    /// it access.
     var isFullyReported: Bool {
         let reported = Set(health.nodes.map(\.name))
         return nodes.allSatisfy {

@@ -41,7 +41,7 @@ final class ClusterWatch {
     let gatherer: ClusterGatherer
     private var refresh: ClusterGatherer.Refresh?
     private(set) var reading: ClusterReading?
-    /// Grows with every reading.
+    /// Incremented with every completed reading.
     private(set) var readingNumber = 0
     private(set) var readMilliseconds: Int64 = 0
     var refreshMilliseconds: Int64
@@ -64,10 +64,11 @@ final class ClusterWatch {
     private static let parsingPauseMillisecondsMax: Int64 = 30_000
     private var digestEnded: Int64 = 0
     private var digestTook: Int64 = 0
-    /// The events at the end of the last comparison.
+    /// The value of `Events` at the end of the last comparison.
     private var comparedEvents: Events?
 
-    /// Events that can change agreement: repairs and link changes.
+    /// The parts of a reading whose change can alter the nodes' agreement: repair counts, answering nodes and link
+    /// state.
     private struct Events: Equatable {
         let keysRepaired: [Int64]
         let answering: [Int]
@@ -103,7 +104,8 @@ final class ClusterWatch {
         return link.commandsSent + (digestLinks[link.address]?.commandsSent ?? 0)
     }
 
-    /// There is a reading, and any digest differences were sampled twice.
+    /// Whether there is a reading and the digests have been compared, twice if they differed. A single node needs no
+    /// comparison.
     var isComplete: Bool {
         guard let reading else { return false }
         guard reading.answering.count > 1 else { return true }
@@ -230,7 +232,8 @@ final class ClusterWatch {
             former.map { looks.agreements(after: $0) } ?? looks.looks.map { $0.isEqual ? .equal : .inFlight }
         digests = Digests(
             places: answers.map(\.place), agreements: agreements, looks: looks, monotonicMilliseconds: now)
-        // Writes in flight cannot explain this difference; a second sample decides.
+        // A partition is suspect if it differs although its version vectors are equal. Writes in flight cannot explain
+        // that, so a second sample is taken soon.
         let isSuspect = zip(agreements, looks.looks).contains { agreement, look in
             agreement == .inFlight && look.hasEqualVersions
         }

@@ -46,7 +46,7 @@ struct ForeignReplica {
     let address: String
     let state: String
     let behindBytes: Int64
-    /// Since its last acknowledgement, which it sends every second.
+    /// The time since the replica's last acknowledgement, which it sends every second.
     let silentSeconds: Int64
 
     var standing: String {

@@ -6,14 +6,14 @@ import A2RESPClient
 final class GatheredNode {
     private(set) var link: ClusterLink
     var reading: NodeReading
-    /// The commands for its peers and health, set once its type is known, because a server counts unknown commands as
-    /// errors.
+    /// The commands that ask this node for its peers and health. Empty until the kind of server is known, because a
+    /// server counts unknown commands as errors.
     private(set) var peerRequests: [String] = []
     /// The user named this address, so the node stays in the list until its peers report that it has left.
     var isNamed = false
     /// Some node has listed it as a member.
     var wasCounted = false
-    /// If false, `link` has its peer address, which only identifies it.
+    /// If false, `link.endpoint` is the node's peer address, which is never dialled and only identifies the node.
     var hasClientAddress = true
     /// The node has answered through a peer, and never directly.
     var isBehindGateway: Bool { hasAnswered.relayed && !hasAnswered.directly }
@@ -41,13 +41,13 @@ final class GatheredNode {
     /// For a shard, the address it reports for itself.
     var ownAddress: String? { reading.shardAddresses.first.flatMap(link.endpoint.sibling)?.description }
 
-    /// Whether this node can pass requests on to that one. Earlier releases have no A2.RELAY.
+    /// Whether this node can pass requests on to the node `id`. Earlier releases have no A2.RELAY.
     func canRelay(to id: Int?) -> Bool {
         reading.isAnswering && !isRelayed && reading.information["a2_relayed_requests"] != nil
             && reading.isLinked(with: id)
     }
 
-    /// `reason`: why the node is not asked directly.
+    /// Sends this node's requests through `gateway` from now on. `reason` says why the node is not asked directly.
     func relay(through gateway: GatheredNode, reason: String) {
         guard let id = reading.id else { return }
         link = ClusterLink(NodeRoute(endpoint: link.endpoint, relay: .init(gateway: gateway.link.endpoint, nodeID: id)))
@@ -78,7 +78,8 @@ final class GatheredNode {
             silenceMilliseconds: Self.probeMilliseconds, now: now)
     }
 
-    /// Takes the outcome of a reading's requests. `clusterID` is that of the named nodes, if they have one.
+    /// Updates `reading` from the link's replies. `clusterID` is the cluster of the nodes that the user named, if
+    /// known; a discovered node of another cluster is treated as silent.
     func takeOutcome(clusterID: String?) {
         switch link.outcome ?? .failure(ClusterLink.cancelled) {
         case .failure(let reason): fail(reason)
@@ -126,7 +127,7 @@ final class GatheredNode {
 }
 
 extension NodeReading {
-    /// Empty while an a2 node waits for a cluster.
+    /// The id of the node's cluster; empty while an a2 node waits for a cluster, and for other servers.
     public var clusterID: String { information["a2_cluster_id"] ?? "" }
 
     public static let strangerReason = "another server answers at this address"

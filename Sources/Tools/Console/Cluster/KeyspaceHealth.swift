@@ -30,7 +30,7 @@ struct KeyspaceHealth {
 }
 
 extension ClusterReading {
-    /// By name, without those that are being created.
+    /// The strong keyspaces, sorted by name, without those that are being created.
     var keyspaces: [KeyspaceHealth] {
         let all = nodes.filter(\.isAnswering).flatMap { node in
             (0..<min(max(node.number("strong_keyspaces"), 0), 4096)).compactMap { node.information["keyspace\($0)"] }

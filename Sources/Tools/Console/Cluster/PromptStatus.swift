@@ -19,7 +19,8 @@ final class PromptStatus {
     /// Descriptors for the caller to poll.
     var interests: [Readiness] { watch.links.compactMap(\.interest) }
 
-    /// Polling has stopped: other servers have no status, and would show each query in MONITOR and their statistics.
+    /// Whether polling has stopped because no node is a2. Other servers have no status, and would show each query in
+    /// MONITOR and their statistics.
     private var isOver = false
 
     /// The poll timeout; -1 for none.

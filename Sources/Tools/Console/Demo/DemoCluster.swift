@@ -15,7 +15,7 @@ final class DemoCluster {
     let processes: NodeProcesses
     /// If true, the first region has two more nodes, and keeps two copies of each partition.
     let isSpread: Bool
-    /// A region's first node has the name of the region.
+    /// The names of the nodes. A region's first node has the name of the region.
     let names: [String]
     private var ports: [UInt16] = []
     /// The links that are down, each as the set of its two nodes.
@@ -57,7 +57,8 @@ final class DemoCluster {
 
     // MARK: Processes
 
-    /// Each attempt to found the cluster has directories of its own.
+    /// The number of the attempt to found the cluster. It is part of the data directories' names, so that each attempt
+    /// starts afresh.
     private var attempt = 0
 
     private func spawn(_ node: Int) throws(ToolFailure) {
@@ -165,7 +166,8 @@ final class DemoCluster {
         try wait(for: node, "to become ready") { node in try !run([request("A2.READY")], on: node).isEmpty }
     }
 
-    /// A node's report of its peers is a moment old.
+    /// Waits until the running nodes of the first region report partitions that are short of copies. Their view of
+    /// their peers lags by a moment.
     func waitForMissingCopies() throws {
         for node in nodes where isRunning(node) && region(of: node) == 0 {
             try wait(for: node, "to notice the missing copies") { node in

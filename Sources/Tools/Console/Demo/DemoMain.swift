@@ -77,7 +77,7 @@ struct Demo {
                 """
     }
 
-    /// Nil if the demo has no such command.
+    /// Runs a command of the demo and returns its exit status; nil if the demo has no such command.
     func run(_ name: String, _ words: [[UInt8]], _ session: ConsoleSession) -> Int32? {
         guard let row = ConsoleCommand.demo.first(where: { $0.name == name }) else { return nil }
         let texts = words.map { String(decoding: $0, as: UTF8.self) }

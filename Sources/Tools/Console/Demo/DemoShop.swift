@@ -45,7 +45,8 @@ final class DemoShop: Sendable {
         return lines.map { request($0) }
     }
 
-    /// The clients run until the process ends. Those of a node that is down retry.
+    /// Starts a thread with a simulated client for each endpoint. The clients run until the process ends, and retry
+    /// while their node is down.
     func open(at endpoints: [Endpoint]) throws(SystemError) {
         _ = try Thread.start(name: "a2-demo-load") { [self] in
             var random = SeededRandom(seed: Entropy.seed)
@@ -64,7 +65,7 @@ final class DemoShop: Sendable {
         }
     }
 
-    /// No request is under way once `body` runs.
+    /// Runs `body` with the simulated clients paused, after their current requests have completed.
     func paused<Result>(_ body: () throws -> Result) rethrows -> Result {
         isPaused.store(true, ordering: .relaxed)
         defer { isPaused.store(false, ordering: .relaxed) }

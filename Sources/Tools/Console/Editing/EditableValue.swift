@@ -64,7 +64,8 @@ struct EditableValue: Equatable {
         if form == .binary, rows.count != 1 { throw EditFailure("a string of bytes is one word in quotes") }
     }
 
-    /// A score that the server refused inside MULTI would leave the other commands done.
+    /// Whether the server would accept `word` as a score. Checked beforehand, because an error inside MULTI does not
+    /// roll back the other commands.
     private static func isScore(_ word: [UInt8]) -> Bool {
         let text = String(decoding: word, as: UTF8.self)
         if ["inf", "+inf", "-inf"].contains(text) { return true }
@@ -72,7 +73,7 @@ struct EditableValue: Equatable {
         return number.isNormal || text.allSatisfy("0+-.".contains)
     }
 
-    /// Every line is terminated, as editors expect.
+    /// The value as the contents of a file. The last line ends with a newline too, as editors expect.
     var text: [UInt8] {
         if form == .string { return (rows.first?.first ?? []) + [0x0A] }
         return rows.flatMap { ($0.map(ViewText.key).joined(separator: " ") + "\n").utf8 }

@@ -12,7 +12,7 @@ struct EditFailure: Error, CustomStringConvertible {
 struct EditedFile {
     let path: String
 
-    /// Editors choose their colours by the suffix.
+    /// Chooses a random path. `suffix` is the file's extension, by which editors choose their syntax highlighting.
     init(suffix: String) {
         path = (Environment.all["TMPDIR"] ?? "/tmp") + "/a2-edit-\(String(Entropy.seed, radix: 16)).\(suffix)"
     }

@@ -60,7 +60,7 @@ struct KeyEditing {
         file = EditedFile(suffix: IndentedJSON.isDocument(text) ? "json" : "txt")
     }
 
-    /// Returns a message for the user.
+    /// Runs the editor and writes the result. Returns a message for the user.
     private mutating func run() throws -> String {
         let text = try file.edit(base.text)
         if text == base.text { return "nothing changed" }
@@ -106,9 +106,10 @@ struct KeyEditing {
         throw EditFailure("not written: " + reason)
     }
 
-    /// Nil on success; otherwise the value that another client wrote meanwhile.
+    /// Writes `wanted` if the key still has the value `base`. Nil on success; otherwise the value that another client
+    /// wrote meanwhile.
     private func write(_ wanted: EditableValue) throws -> EditableValue? {
-        // WATCH also fires for a write that leaves the value unchanged.
+        // Retries, because WATCH also fires for a write that leaves the value unchanged.
         for _ in 0..<10 {
             _ = try session.askOwner(request("WATCH", key))
             // Plain `session.ask` would reconnect and lose the WATCH.

@@ -25,7 +25,8 @@ enum LineMerge {
     private static func join(_ base: [Line], _ mine: [Line], _ theirs: [Line]) -> [Line] {
         if mine == base { return theirs }
         if theirs == base || theirs == mine { return mine }
-        // Adjacent changes, such as two fields of a hash.
+        // Regions of equal length are merged line by line, so that changes to adjacent lines, such as two fields of a
+        // hash, do not conflict.
         if base.count > 1, mine.count == base.count, theirs.count == base.count {
             return base.indices.flatMap { join([base[$0]], [mine[$0]], [theirs[$0]]) }
         }

@@ -3,7 +3,7 @@ import A2Base
 import A2Gzip
 
 struct DecodedValue {
-    /// The outermost first.
+    /// The names of the encodings that were removed, the outermost first.
     private(set) var encodings: [String] = []
     private(set) var bytes: [UInt8]
     private var isDocument = false
@@ -25,7 +25,7 @@ struct DecodedValue {
         }
     }
 
-    /// For a cell of a table.
+    /// The start of the decoded value on one line, for a cell of a table.
     var line: String {
         let start = Array(bytes.prefix(400))
         let text = isDocument ? ViewText.plain(String(decoding: start, as: UTF8.self)) : ViewText.key(start)

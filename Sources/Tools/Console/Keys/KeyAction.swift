@@ -46,7 +46,8 @@ struct KeyAction {
 
     private func count(_ number: Int) -> String { "\(number) key\(number == 1 ? "" : "s")" }
 
-    /// The command for each key; nil unless the user confirms.
+    /// Asks the user to confirm the deletion or to enter a TTL. Returns a function that builds the command for one key;
+    /// nil if the user declines.
     private func askForChange(_ session: ConsoleSession) -> (([UInt8]) -> [[UInt8]])? {
         func confirms(_ question: String) -> Bool {
             ["y", "yes"].contains(session.askLine?("\(question)? (yes/no) ")?.lowercased())

@@ -13,7 +13,7 @@ final class KeyBrowser: FullScreenView {
     private var scan: (survey: KeyListSurvey, run: SurveyRun)
     /// The value of the selected key. `width` is that of `page.value`, or nil if that is out of date.
     private var value: (key: [UInt8], run: SurveyRun, width: Int?)?
-    /// Esc returns to these.
+    /// The earlier patterns, to which Esc returns.
     private var formerPatterns: [[UInt8]] = []
     /// The time from which the selected key's value may be read. The delay avoids a connection for each key scrolled
     /// past.
@@ -135,7 +135,8 @@ final class KeyBrowser: FullScreenView {
         return .stay
     }
 
-    /// Quotes allow any byte.
+    /// The pattern that the user has typed; `*` for an empty line. It may be quoted as on a console line, so that it
+    /// can contain any byte.
     private static func pattern(typed text: String) -> [UInt8] {
         if let words = Quoting.words(of: text), words.count == 1 { return words[0] }
         return Array((text.isEmpty ? "*" : text).utf8)

@@ -5,7 +5,7 @@ import A2RESP
 import A2RESPClient
 
 struct KeyExport {
-    /// Throws on an error reply.
+    /// Sends a command to the server and returns its reply. Throws on an error reply.
     let ask: ([[UInt8]]) throws(CallFailure) -> ReplyValue
     let emit: ([[UInt8]]) throws -> Void
 
@@ -60,7 +60,8 @@ struct KeyExport {
         }
     }
 
-    /// Empty for a server whose fields cannot expire.
+    /// The expiry time of each field in Unix milliseconds, negative if it has none. Empty for a server whose fields
+    /// cannot expire.
     private func deadlines(of fields: [[UInt8]], in key: [UInt8]) throws(CallFailure) -> [Int64] {
         do {
             let reply = try ask(request("HPEXPIRETIME", key) + request("FIELDS \(fields.count)") + fields)

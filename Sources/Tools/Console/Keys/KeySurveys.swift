@@ -8,16 +8,16 @@ final class KeyListSurvey: Survey {
     struct Facts {
         let type: String
         let bytes: Int64
-        /// On the console's monotonic clock.
+        /// When the key expires, on the console's monotonic clock; nil without a TTL.
         let deadlineMilliseconds: Int64?
 
         var millisecondsToLive: Int64? { deadlineMilliseconds.map { max($0 - SystemClock.monotonicMilliseconds, 0) } }
     }
 
     private struct Walk {
-        /// Nil after the last key.
+        /// The next SCAN cursor; nil once the scan has ended.
         var cursor: [UInt8]? = [0x30]
-        /// Found, and not yet described.
+        /// The keys that SCAN has returned and whose `Facts` have not been fetched yet.
         var keys: [[UInt8]]
         /// How many keys at the start of `keys` the pending requests describe. 0 means that the pending request is a
         /// SCAN.
@@ -44,7 +44,8 @@ final class KeyListSurvey: Survey {
         self.database = database
     }
 
-    /// The keys of a pattern of `PrefixTree`.
+    /// Lists the keys that `PrefixTree` counts for `pattern`. The key `largest` is listed even if the scan does not
+    /// reach it.
     convenience init(pattern: [UInt8], largest: [UInt8], address: String, database: Int) {
         let glob = pattern.flatMap { $0 == UInt8(ascii: "*") ? [$0] : ConsoleSession.globEscaped([$0]) }
         self.init(glob: glob, address: address, database: database)
@@ -197,7 +198,7 @@ final class ValueSurvey: Survey {
     private let key: [UInt8]
     /// The named node; nil to compare all nodes.
     private let address: String?
-    /// By address.
+    /// The next step of the query on each node, by address.
     private var steps: [String: Step] = [:]
     private var found: [String: NodeCopy] = [:]
 
@@ -237,7 +238,7 @@ final class ValueSurvey: Survey {
         let reply = try replies[0].checked()
         switch step {
         case nil:
-            // Replica 0 is no writer: the node has loaded this collection.
+            // The replica id 0 means that the node has loaded this collection, so its writer is unknown.
             let meta = replies.count > 2 && replies[2].text("replica") != "0" ? replies[2] : nil
             let copy = NodeCopy(
                 type: reply.text ?? "none", millisecondsToLive: replies[1].number.flatMap { $0 < 0 ? nil : $0 },

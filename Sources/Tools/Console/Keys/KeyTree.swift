@@ -18,7 +18,7 @@ struct KeyTree {
     private(set) var rows: [Row] = []
     private(set) var selectedIndex = 0
     var marked: Set<[UInt8]> = []
-    /// The prefixes that the user has opened or closed.
+    /// For each prefix that the user has opened or closed, whether it is open.
     private var choices: [[UInt8]: Bool] = [:]
     /// The row that the user has moved to, which stays selected while keys arrive.
     private var chosenRow: Row?
@@ -31,7 +31,8 @@ struct KeyTree {
             ? selected.map { Array(keys[$0.range]) } ?? [] : marked.sorted { $0.lexicographicallyPrecedes($1) }
     }
 
-    /// A prefix of all keys is open at first.
+    /// Whether the row is a prefix whose children are shown. Until the user chooses, only a prefix that covers all keys
+    /// is open.
     func isOpen(_ row: Row) -> Bool { row.isPrefix && choices[row.name] ?? (row.range.count == keys.count) }
 
     mutating func replaceKeys(_ names: some Sequence<[UInt8]>) {
@@ -44,7 +45,7 @@ struct KeyTree {
         chosenRow = selected
     }
 
-    /// Closing a row that is not open selects its parent.
+    /// Opens or closes the selected prefix. Closing a row that is not open selects its parent.
     mutating func setOpen(_ opens: Bool) {
         guard let row = selected else { return }
         if !opens, !isOpen(row) {

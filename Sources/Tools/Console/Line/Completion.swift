@@ -11,10 +11,10 @@ struct Completion: Equatable {
         case key
         /// A field of this hash.
         case field(ofKey: [UInt8])
-        /// A search index, and one of its fields.
+        /// The name of a search index and, below, a field of the given index.
         case index
         case indexField(ofIndex: [UInt8])
-        /// A setting of the console, and one of the server.
+        /// A setting of the console and, below, a setting of the server.
         case setting, serverSetting
         /// A flag of a console command.
         case flag(of: String)
@@ -32,13 +32,13 @@ struct Completion: Equatable {
     /// The word under the cursor, as typed so far.
     let word: String
 
-    /// From the text before the cursor. Nil inside quotes.
+    /// Determines what can be completed from the text before the cursor. Nil inside quotes.
     init?(_ before: String, catalog: Catalog) {
         guard let words = Quoting.words(of: before) else { return nil }
         var texts = words.map { String(decoding: $0, as: UTF8.self) }
         let endsWithSpace = before.last.map { $0 == " " || $0 == "\t" } ?? true
         let word = endsWithSpace ? "" : texts.popLast() ?? ""
-        // A quoted word is longer on the line than its value.
+        // Gives up on a quoted word, which is recognized by its text on the line differing from its value.
         guard endsWithSpace || before.hasSuffix(word) else { return nil }
         self.word = word
         let skipped = texts.prefix { $0.hasPrefix("@") || Int($0) != nil }.count
@@ -115,7 +115,8 @@ struct Completion: Equatable {
         return OptionNotes.all(of: entry).first { $0.option == last }
     }
 
-    /// The words that match the one under the cursor; the caller asks the server for keys, fields and its settings.
+    /// The local completions of the word under the cursor. Keys, fields and server settings are not included, because
+    /// they need a query.
     func candidates(_ catalog: Catalog, colonCommands: [String], nodes: [String], settings: [String]) -> [String] {
         var found: [String] = []
         for subject in subjects {
@@ -230,7 +231,8 @@ struct Completion: Equatable {
         return left.joined(separator: " ")
     }
 
-    /// How many words the alternative of an option that begins with a token has.
+    /// The number of words in that alternative of the option `part` which contains `token`, such as 2 for "EX seconds";
+    /// 1 if none does.
     private static func alternative(of part: String, with token: String) -> Int {
         for choice in part.split(separator: "|") {
             let words = choice.split { " []<>".contains($0) }

@@ -3,7 +3,8 @@
 /// libedit is unaware of this, so its characters must stay in the same cells. All cursor moves are relative, because a
 /// saved position is wrong after scrolling.
 struct LineDecoration {
-    /// Cells from the beginning of the prompt.
+    /// The positions of the line's start, the cursor and the line's end, in terminal cells from the beginning of the
+    /// prompt.
     private let start: Int
     private let cursor: Int
     private let end: Int
@@ -27,7 +28,8 @@ struct LineDecoration {
         self.style = style
     }
 
-    /// Relative to the prompt's row. A wide character that does not fit starts the next row.
+    /// The cursor's row, relative to the prompt's, when it follows `text` and rests on `letter`. A wide character that
+    /// does not fit starts the next row.
     static func cursorRow(behind text: String, on letter: Unicode.Scalar?, columns: Int) -> Int {
         func place(_ cell: Int, _ width: Int) -> Int { cell % columns + width > columns ? cell + 1 : cell }
         let cell = text.unicodeScalars.reduce(0) { place($0, displayWidth($1)) + displayWidth($1) }
@@ -40,7 +42,8 @@ struct LineDecoration {
             + (end.isMultiple(of: style.width) ? " \r" : "") + move(from: end, to: cursor)
     }
 
-    /// For a cursor at the end of the line. Nothing touches the last column.
+    /// The terminal output that draws `grey` after the line and `menu` below it. The cursor must be at the end of the
+    /// line. The last column stays empty.
     func adding(grey: String, menu: [ViewLine]) -> String {
         var text = ""
         var at = end
@@ -62,7 +65,8 @@ struct LineDecoration {
         return text + move(from: at, to: end)
     }
 
-    /// Overwrites the row below the line. Nil where the text does not fit there.
+    /// The terminal output that overwrites the row below the line with `text`. Nil if there is no such row, or the text
+    /// does not fit.
     func replacingRowBelow(with text: String) -> String? {
         guard rowsBelow > 0, displayWidth(text) < style.width else { return nil }
         let below = (end / style.width + 1) * style.width
@@ -81,7 +85,7 @@ struct LineDecoration {
 extension Completion {
     private static let menuRowsMax = 6
 
-    /// The completions for the menu. Only Tab queries the server.
+    /// The completions for the menu, without those that need a query of the server: only Tab sends one.
     func menuWords(_ catalog: Catalog, nodes: [String]) -> [String] {
         if word.isEmpty, subjects == [.command] { return [] }
         // No menu of options before the second letter: a value is more likely here, and the hint already names the

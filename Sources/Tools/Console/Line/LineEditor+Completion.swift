@@ -14,7 +14,7 @@ enum MenuWalk: Equatable {
 }
 
 extension LineEditor {
-    /// Nil where the line has no menu.
+    /// The completions to show below the line; nil if there are none, or if the menu is not shown in this state.
     var menu: (completion: Completion, words: [String])? {
         let (before, behind) = lineAtCursor
         guard session.settings.showsMenu, !isDumb, !isSearching, unfinished == nil, behind.isEmpty,

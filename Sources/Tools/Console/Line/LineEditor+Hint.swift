@@ -79,7 +79,8 @@ extension LineEditor {
         return String(decoding: line.utf8.dropFirst(before.utf8.count), as: UTF8.self)
     }
 
-    /// Call before any other output, while the cursor is at the start of the hint.
+    /// Removes the hint, the menu or the search label. Call before any other output, while the cursor is at the start
+    /// of the hint.
     func hideHint() {
         if decorated == .withHint { Terminal.draw("\u{1B}[J") }
         if case .withSearchLabel(let undo) = decorated { Terminal.draw(undo) }

@@ -29,7 +29,8 @@ struct PastedLines {
         return text[first...].allSatisfy { $0 == 0x0A } ? Array(text[..<first]) : text
     }
 
-    /// `before` and `behind` surround the cursor.
+    /// Splits a paste into lines that await confirmation. `before` and `behind` are the text already typed on either
+    /// side of the cursor.
     mutating func offer(_ text: [UInt8], before: String, behind: String) {
         var all = text.split(separator: 0x0A, omittingEmptySubsequences: false)
             .map { String(decoding: $0, as: UTF8.self) }
@@ -71,7 +72,7 @@ struct PastedLines {
         return text
     }
 
-    /// The number of lines that will not run.
+    /// Discards the paste, and returns the number of its lines that had not run.
     mutating func clear() -> Int {
         let count = lines.count
         self = PastedLines()

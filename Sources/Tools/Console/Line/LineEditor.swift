@@ -27,7 +27,7 @@ final class LineEditor {
     var decorated = Decorated.not
     /// Oldest first.
     private(set) var history: [String] = []
-    /// The lines before this one, in which a quote is open.
+    /// The earlier lines of a command whose quote is still open; nil if the current line begins a command.
     var unfinished: String?
     private var chord = Chord.none
     /// The remaining bytes of a key press whose first byte libedit has already received.
@@ -253,7 +253,8 @@ final class LineEditor {
         return false
     }
 
-    /// Prints a whole text above the line being typed. It may be painted, so the caller escapes it.
+    /// Prints a whole text above the line being typed. The text may contain colour sequences, so the caller must
+    /// already have escaped any untrusted part.
     func printAbove(_ text: String) {
         guard isReading, let editor else { return Terminal.draw(text) }
         if isDumb { Terminal.draw("\n") } else { erase() }
@@ -350,6 +351,6 @@ final class LineEditor {
         if !shownRight.isEmpty, !isSearching { redraw() }
     }
 
-    /// While the history is searched the line has a second one below it.
+    /// Whether a history search is active. libedit then appends its search prompt to the line after a newline.
     var isSearching: Bool { line.contains("\n") }
 }

@@ -18,7 +18,7 @@ struct PromptState: Equatable {
     private(set) var isInTransaction = false
     /// Commands that EXEC would run.
     private var queuedCount = 0
-    /// Inside MULTI: EXEC has to fail.
+    /// Whether the server has refused a command of the current MULTI, so that EXEC will fail.
     private var hasRefusedCommand = false
     private(set) var isWatching = false
     var isConnected = false
@@ -46,7 +46,7 @@ struct PromptState: Equatable {
     /// The console can send its own commands and get normal replies.
     var isPlain: Bool { !isInTransaction && !isSubscribed && !isMonitoring }
 
-    /// The state lost if the connection drops while `words` await their reply, or nil.
+    /// A message about the state that is lost if the connection drops while `words` await their reply; nil if none is.
     func loss(during words: [[UInt8]] = []) -> String? {
         if isInTransaction {
             let commands = "\(queuedCount) queued command" + (queuedCount == 1 ? "" : "s")

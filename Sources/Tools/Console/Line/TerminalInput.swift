@@ -57,7 +57,7 @@ struct TerminalInput {
         case paste([UInt8])
     }
 
-    /// By the last byte of its escape sequence.
+    /// An arrow key. The raw value is the last byte of its escape sequence.
     enum Arrow: UInt8 {
         case up = 0x41
         case down, right
@@ -70,7 +70,7 @@ struct TerminalInput {
     /// Far more than any paste; further input is left unread.
     private static let bytesMax = 64 << 20
 
-    /// Nil when all that has been read has been used.
+    /// Takes the next key or paste; nil when all input that has been read is consumed.
     mutating func next() -> Event? {
         while true {
             if keyAt < keys.count {

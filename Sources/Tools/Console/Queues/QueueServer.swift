@@ -13,7 +13,7 @@ final class QueueServer {
     }
 
     private(set) var queues: [WatchedQueue] = []
-    /// Every key has been seen at least once.
+    /// Every list, sorted set and stream has been seen at least once.
     private(set) var hasSearchedAll = false
     private(set) var isFull = false
     /// The server's Unix time in milliseconds.
@@ -27,7 +27,8 @@ final class QueueServer {
     private var sidekiqProcesses: [String]?
 
     private static let candidatesMax = 100
-    /// Keys with an id, such as a list for each user, are rarely queues.
+    /// The most queues with a common prefix that the search accepts. Keys with an id, such as a list for each user, are
+    /// rarely queues.
     private static let countPerPrefixMax = 8
     private static let jobBytesMax = 16 << 10
     private static let searchedJobsMax = 20_000
@@ -57,7 +58,7 @@ final class QueueServer {
         }
     }
 
-    /// For a key that a blocked client or a finding has named.
+    /// Adds a key as a queue whatever its name. Used for a key that a blocked client or a finding has named.
     func examine(_ key: [UInt8]) {
         guard !candidates.contains(where: { $0.key == key }) else { return }
         ask(request("TYPE", key)) {
@@ -246,7 +247,8 @@ final class QueueServer {
             return
         }
         ask(request("XINFO CONSUMERS") + names) { reply in
-            // A blocked consumer looks idle, but only while nothing is unread.
+            // A consumer is active if it was seen in the last ten seconds. With nothing unread all consumers count,
+            // because a blocked one looks idle.
             let active = (reply.elements ?? []).count { lag == 0 || $0.amount("idle") < 10_000 }
             queue.consumerCount = Int64(active)
         }

@@ -18,14 +18,14 @@ final class QueueSurvey: Survey {
     private let address: String
     private let database: Int
     private let searchesAll: Bool
-    /// By address.
+    /// The state of the survey on each server, by address.
     private var progress: [String: Progress] = [:]
     /// By address, the keys for which clients are blocked. Only a2 names them.
     private var awaitedKeys: [String: [String]] = [:]
 
     private static let firstStepCount = 100
     private static let laterStepCount = 5
-    /// Rates need two rounds.
+    /// The pause between rounds of measuring. Rates are computed from the difference between rounds.
     private static let pauseMilliseconds: Int64 = 1500
 
     init(address: String, database: Int, searchesAll: Bool = false) {

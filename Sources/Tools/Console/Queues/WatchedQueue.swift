@@ -72,7 +72,8 @@ final class WatchedQueue {
         samples = samples.suffix(Self.samplesMax - 1) + [Sample(milliseconds: now, depth: depth, addedCount: added)]
     }
 
-    /// Jobs a second, over the latest samples between which the arrivals are known.
+    /// The jobs added and taken per second, over the latest samples between which the arrivals are known; nil without
+    /// two such samples.
     var rates: (added: Double, taken: Double)? {
         let known = samples[(samples.lastIndex { $0.addedCount == nil } ?? 0)...]
         guard let first = known.first, let last = known.last, last.milliseconds > first.milliseconds else { return nil }

@@ -34,7 +34,8 @@ enum IndentedJSON {
 
     private static func isSign(_ byte: UInt8) -> Bool { "{}[],:".utf8.contains(byte) }
 
-    /// The document is known to be valid, so every string ends.
+    /// The range of the next token at or after `from`; nil at the end. `bytes` must be valid JSON, because the search
+    /// for a closing quote has no bounds check.
     private static func token(in bytes: [UInt8], from: Int) -> Range<Int>? {
         guard let start = bytes[from...].firstIndex(where: { $0 > 0x20 }) else { return nil }
         var end = start + 1

@@ -10,7 +10,8 @@ struct PrettyFormat {
 
     private var table: TableFormat { TableFormat(output: output, style: style, isLight: true) }
 
-    /// False where nothing was written.
+    /// Writes the reply to the command `words`. Returns false, having written nothing, if there is no special format
+    /// for it.
     func write(_ reply: ReplyValue, of words: [[UInt8]], _ catalog: Catalog) -> Bool {
         let upper = words.map { String(decoding: $0.prefix(32), as: UTF8.self).uppercased() }
         if let error = reply.errorText {
@@ -117,7 +118,7 @@ struct PrettyFormat {
 
     // MARK: Collections
 
-    /// From a map, a flat list, or a list of pairs.
+    /// The pairs in a map, a flat list, or a list of pairs; nil for any other reply.
     static func pairs(of reply: ReplyValue) -> [ReplyPair]? {
         guard let elements = reply.elements, elements.first?.elements != nil else { return reply.entries }
         let pairs = elements.compactMap { $0.elements?.count == 2 ? $0.entries?.first : nil }
@@ -172,7 +173,8 @@ struct PrettyFormat {
 
     // MARK: Streams
 
-    /// A column for each field, where the entries have few different ones and none twice.
+    /// Prints stream entries with a column for each field, or with all fields in one column if they have over 32 names
+    /// or repeat one. Returns false if nothing was printed.
     func entries(_ reply: ReplyValue) -> Bool {
         guard reply.elements?.first?.elements != nil, let pairs = Self.pairs(of: reply) else { return false }
         let fields = pairs.map {

@@ -109,7 +109,7 @@ struct TableFormat {
         }
     }
 
-    /// At least one, none wider than the column.
+    /// Splits a text into rows that are no wider than `columns`. Returns at least one row.
     private static func pieces(_ text: String, columns: Int) -> [String] {
         if displayWidth(text) <= columns { return [text] }
         var pieces = [String]()

@@ -19,7 +19,8 @@ struct Catalog: Sendable {
         var complexity = ""
         var conflict = ""
         var isWrite = false
-        /// The impact according to the server's flags. Only its `readonly` on a command with keys promises that nothing changes.
+        /// The command's impact according to the server's flags. Only the flag `readonly` on a command with keys is
+        /// trusted to mean that nothing changes.
         var flaggedImpact = CommandImpact.writes
         /// Key positions: first, last (negative from the end) and step; 0 for none.
         var keys = (first: 0, last: 0, step: 0)

@@ -30,7 +30,8 @@ enum Caution {
         }
     }
 
-    /// For redis://:password@host, and for a node that is given as @:password@host.
+    /// Whether the word contains credentials, as in redis://:password@host, or in a node that is given as
+    /// @:password@host.
     private static func hasLogin(_ word: [UInt8]) -> Bool {
         guard let sign = word.lastIndex(of: UInt8(ascii: "@")), sign > 0 else { return false }
         return word[0] == UInt8(ascii: "@") || upper(Array(word[..<sign])).contains("://")

@@ -46,7 +46,7 @@ struct ColonCommand: Sendable {
             }),
     ]
 
-    /// From all tables.
+    /// The names of all console commands, views and commands of the demo, sorted.
     static var names: [String] { (all.map(\.name) + ColonViews.names + Demo.commands.map(\.name)).sorted() }
 
     static func run(_ words: [[UInt8]], _ session: ConsoleSession) -> Int32 {

@@ -54,7 +54,8 @@ enum CommandWatch {
         return (status, lines.map { ViewText.plain(String(decoding: $0.prefix(4096), as: UTF8.self)) })
     }
 
-    /// Words are compared by their number in the line, so that a column which has become wider marks nothing.
+    /// The lines with the words marked that differ from `former`. Words are compared by their number in the line, so
+    /// that a column which has become wider marks nothing.
     static func marked(_ lines: [String], since former: [String]) -> [ViewLine] {
         lines.enumerated().map { row, line in
             var before = (row < former.count ? former[row] : "").split(separator: " ")[...]

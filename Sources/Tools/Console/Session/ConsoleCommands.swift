@@ -17,7 +17,7 @@ public struct ConsoleCommand: Sendable {
 
     private init(_ name: String, _ summary: String) { self.init(name, "", summary) }
 
-    /// For a user who writes -c as for redis-cli.
+    /// The advice for a user who passes -c to mean cluster mode, as in redis-cli.
     public static let clusterFlagAdvice = "a cluster needs no -c here, MOVED and ASK are always followed"
 
     /// Commands that control the console.

@@ -61,8 +61,9 @@ public enum ConsoleMain {
         }
     }
 
-    /// An error ends the script, unless --no-fail is given. After a view has found a fault, only further views run: a
-    /// report should be complete, but a command may depend on the check before it.
+    /// Runs the lines that `next` returns as a script. An error ends the script, unless --no-fail is given. After a
+    /// view has found a fault, only further views run: a report should be complete, but a command may depend on the
+    /// check before it.
     private static func run(_ session: ConsoleSession, namesLine: Bool, isFromPerson: Bool, next: () -> String?)
         -> Int32
     {

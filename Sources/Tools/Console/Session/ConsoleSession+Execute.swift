@@ -8,8 +8,9 @@ import A2RESP
 import A2RESPClient
 
 extension ConsoleSession {
-    /// Returns the status that the line would end a script with. Only a line that a person has typed, or given with -c,
-    /// may start a shell. Any other may have been made from data, such as the names of keys.
+    /// Runs a line, and returns the exit status that it would end a script with. Only a line that a person has typed,
+    /// or given with -c (`isFromPerson`), may start a shell. Any other may have been made from data, such as the names
+    /// of keys.
     func run(line: String, isFromPerson: Bool) -> Int32 {
         let text = line.trimmingBlanks
         if text.isEmpty || text.hasPrefix("#") { return ExitStatus.success }
@@ -214,7 +215,8 @@ extension ConsoleSession {
 
     // MARK: Before a command
 
-    /// Why a command is not sent; nil when it may be.
+    /// Applies --read-only, and asks the user to confirm a dangerous command. Returns why the command must not be sent;
+    /// nil if it may be.
     func refusal(of words: [[UInt8]], on connection: Connection) throws(CallFailure) -> String? {
         if settings.isReadOnly, let reason = try writes(words, on: connection) { return reason }
         guard !settings.isSure, let askLine else { return nil }
@@ -287,8 +289,8 @@ extension ConsoleSession {
         return shellStatus < 0 ? fail("cannot start a shell", ExitStatus.internalError) : shellStatus
     }
 
-    /// The shell's output may lack a final newline, and the prompt clears its own row. A full row of blanks wraps
-    /// unless the cursor is in the first column.
+    /// Moves the cursor to the start of an empty row. The shell's output may lack a final newline, and the prompt would
+    /// clear that row. The full row of blanks wraps unless the cursor is in the first column.
     private func beginRow() {
         guard isInteractive, isTerminalOutput, settings.hasCursor else { return }
         Terminal.draw(String(repeating: " ", count: style.width) + "\r\u{1B}[K")

@@ -17,7 +17,7 @@ extension ConsoleSession {
         ShardNode.all(in: nodes).filter { $0.hasSlots && !$0.isMyself }.compactMap { endpoint.sibling($0.address) }
     }
 
-    /// For Tab completion; slow shards are skipped.
+    /// Connections to the other shards of a Redis Cluster, for Tab completion. Slow shards are skipped.
     private func reachableShards(beside own: Connection) -> [Connection] {
         let deadline = SystemClock.monotonicMilliseconds + 1000
         guard server?.isShard == true, (try? own.send(request("CLUSTER NODES"))) != nil,

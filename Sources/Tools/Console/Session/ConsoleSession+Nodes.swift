@@ -34,7 +34,8 @@ extension ConsoleSession {
         return name.contains(":") ? try? Endpoint(uri: name) : nil
     }
 
-    /// Named as by the user, or else as in the views, with the prompt's database.
+    /// The user's own endpoint for this node if there is one; otherwise the discovered one, with its label from the
+    /// views and the prompt's database.
     private func endpoint(of node: ClusterNode) -> Endpoint {
         let named = ownNodes.filter { $0.name != NamedNodes.defaultName }
         if let own = named.first(where: { $0.description == node.endpoint.description }) { return own }

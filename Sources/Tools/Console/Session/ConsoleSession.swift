@@ -34,11 +34,12 @@ final class ConsoleSession {
     let isTerminalOutput: Bool
     /// Receives unsolicited messages, in batches.
     var showPushes: ([ReplyValue]) -> Void = { _ in }
-    /// Handlers for the replies to internal commands, which precede the user's.
+    /// The handlers for the pending replies to internal commands, oldest first. These replies arrive before that of the
+    /// user's next command.
     private var background: [(ConsoleSession, ReplyValue) -> Void] = []
     /// Prompts for one line; nil without a terminal.
     var askLine: ((String) -> String?)?
-    /// Connections of `@name`.
+    /// The cached connections of `@name` commands and of redirections.
     var others: [OtherNode: Connection] = [:]
     let cluster = ClusterMemory()
     /// The permitted targets of MOVED and ASK, from the last CLUSTER NODES.
@@ -50,7 +51,7 @@ final class ConsoleSession {
     var isPiping = false
     /// The server's INFO at connect time.
     private(set) var server: NodeReading?
-    /// Kept while switching between nodes of one cluster.
+    /// The colour of the prompt. It is kept while switching between nodes of one cluster.
     private(set) var colour: NodeColour?
     /// The rest of the last reply, for `:more`.
     var unshown: ArraySlice<UInt8> = []
@@ -72,7 +73,7 @@ final class ConsoleSession {
         prompt = PromptState(label: endpoint.label, database: endpoint.database)
     }
 
-    /// Programs get raw bytes, without types and quotes.
+    /// The format of replies. Output to a pipe is raw by default, without types and quotes.
     var format: ReplyFormat {
         if isPiping, settings.format == .typed || settings.format == .pretty { return .raw }
         return settings.format ?? (isTerminalOutput && !isPiping ? .pretty : .raw)
@@ -171,7 +172,8 @@ final class ConsoleSession {
         _ = try? connection.flush()
     }
 
-    /// Drops a connection that broke while `words` awaited their reply. Describes the state that was lost.
+    /// Drops a connection that broke while `words` awaited their reply. Returns a message about the state that was
+    /// lost; nil if none was.
     @discardableResult
     func lost(during words: [[UInt8]] = []) -> String? {
         let loss = prompt.loss(during: words)
@@ -234,7 +236,8 @@ final class ConsoleSession {
 
     // MARK: Queries
 
-    /// The next reply to a command of the user.
+    /// Waits for the next reply that no `background` handler expects, and shows pushes meanwhile. Nil if the monotonic
+    /// `deadline` passes first.
     func nextReply(_ connection: Connection, deadline: Int64? = nil) throws(CallFailure) -> ReplyValue? {
         while true {
             do {

@@ -29,7 +29,7 @@ struct ConsoleSettings {
         "nocolor", "readonly", "noreadonly", "ask", "noask", "pretty", "typed", "raw", "json", "csv", "table",
     ]
 
-    /// One word of `:set`; false when it is none.
+    /// Applies one word of `:set`. Returns false if the word names no setting.
     mutating func set(_ word: String) -> Bool {
         if let format = ReplyFormat(rawValue: word) {
             self.format = format

@@ -33,7 +33,7 @@ struct Redirection: Equatable {
 }
 
 extension ConsoleSession {
-    /// Nodes that disagree would redirect forever.
+    /// The most redirections that one command follows, because nodes that disagree would redirect forever.
     private static let redirectionsMax = 8
 
     /// Returns the reply of the key's owner, or the redirection itself if following it would lose this connection's
@@ -77,7 +77,7 @@ extension ConsoleSession {
                 if redirection.isForOnce { _ = try ask(request("ASKING"), on: other) }
                 reply = try ask(words, on: other)
             } catch {
-                // An abandoned BLPOP would consume an element.
+                // Drops the connection, because a BLPOP that was abandoned on it would still consume an element.
                 others[OtherNode(target)] = nil
                 throw error
             }
@@ -87,7 +87,7 @@ extension ConsoleSession {
 
     private func isInCluster(_ redirection: Redirection) throws(CallFailure) -> Bool {
         if shardNodes.contains(where: redirection.leads) { return true }
-        // The prompt's own connection may be inside MULTI.
+        // Asks over a second, temporary connection, because the prompt's own may be inside MULTI.
         defer { others[OtherNode(endpoint)] = nil }
         shardNodes = ShardNode.all(in: try ask(request("CLUSTER NODES"), on: try connection(to: endpoint)))
         return shardNodes.contains(where: redirection.leads)

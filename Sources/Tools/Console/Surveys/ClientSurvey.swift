@@ -106,7 +106,8 @@ final class ClientSurvey: Survey {
         return nil
     }
 
-    /// A leak is many idle connections of one application, which no single row shows.
+    /// A note on the host and client name that have the most connections; nil if that is fewer than 20. It reveals a
+    /// connection leak, which no single row shows.
     private static func largestOrigin(among clients: [ClientReading]) -> String? {
         let origins = Dictionary(grouping: clients) { client in
             let host = client["addr"].split(separator: ":", omittingEmptySubsequences: false).dropLast().joined(

@@ -38,7 +38,7 @@ final class SlowSurvey: Survey {
     func requests(to node: NodeReading) -> [[[UInt8]]] { [request("SLOWLOG GET 128")] }
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
-        // The slow log has one-second resolution.
+        // The slow log has one-second resolution, so an entry is kept if any part of its second is in the range.
         found[node.address] = (try replies[0].checked().elements ?? []).compactMap(SlowCommand.init).filter {
             $0.unixMilliseconds + 999 >= sinceMilliseconds
         }
@@ -76,7 +76,7 @@ final class SlowSurvey: Survey {
 /// The recent log lines of all nodes. They stay when their node goes down or starts again.
 final class NodeLogs {
     private let sinceMilliseconds: Int64
-    /// By address, oldest first.
+    /// Each node's events by its address, oldest first.
     private(set) var found: [String: [NodeEvent]] = [:]
     /// Changes whenever `found` does.
     private(set) var revision = 0
@@ -114,7 +114,8 @@ final class NodeLogs {
         return all.sorted { $0.1.unixMilliseconds < $1.1.unixMilliseconds }.map { (reading.nodes[$0], $1) }
     }
 
-    /// "node 2 (node-2 in us, 10.0.0.2:7379)" would fill half of a row.
+    /// Replaces each peer's full description, such as "node 2 (node-2 in us, 10.0.0.2:7379)", by its name. The
+    /// description would fill half of a row.
     private static func shortened(_ text: String, _ peers: [PeerReading]) -> String {
         peers.filter { !$0.name.isEmpty }.reduce(text) { text, peer in
             guard let name = text.firstRange(of: "node \(peer.id) (\(peer.name)"),

@@ -37,7 +37,8 @@ final class HotSurvey: Survey {
         return nil
     }
 
-    /// One server after the other, so that only one is slowed at a time.
+    /// Counts the keys that one server's MONITOR shows, and blocks meanwhile. Servers are thus monitored one after the
+    /// other, so that only one is slowed at a time.
     func monitor(_ node: ClusterNode, milliseconds: Int64, isStopped: @escaping () -> Bool) {
         do throws(ClientError) {
             let connection = try Connection(
@@ -59,7 +60,8 @@ final class HotSurvey: Survey {
         } catch { refusals.append("\(node.reading.label): \(ViewText.plain(error.description))") }
     }
 
-    /// `1700000000.000001 [0 127.0.0.1:50000] "GET" "k"`, perhaps cut in its last word.
+    /// Counts the keys in one line of MONITOR, such as `1700000000.000001 [0 127.0.0.1:50000] "GET" "k"`. The line may
+    /// be cut in its last word.
     private static func count(_ line: String, into counts: inout Counts) {
         let parts = LineWords(line)
         let words = parts.ranges.dropFirst(3).compactMap { Quoting.words(of: Array(parts.bytes[$0]))?.first }

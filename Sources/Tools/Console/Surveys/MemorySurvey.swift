@@ -119,7 +119,7 @@ final class MemorySurvey: Survey {
                     ? ["left out: \(ViewNumber.count(refusedCount, "key")) that the server refused to measure"] : []))
     }
 
-    /// Empty for a server that is not a2.
+    /// A line on the process's memory and its limit; empty for a server that is not a2.
     private static func budget(_ info: InfoText) -> [String] {
         guard info["a2_memory_limit"] != nil else { return [] }
         func size(_ field: String) -> String { ViewNumber.bytes(info.integer(field) ?? 0) }
@@ -137,12 +137,14 @@ final class MemorySurvey: Survey {
 }
 
 extension NodeReading {
-    /// Whether it is asked for keys. Every a2 node answers for all, so the named one is enough; shards have a part each.
+    /// Whether this node is asked for keys. Every a2 node answers for all keys, so the one at the address `named` is
+    /// enough. In a Redis Cluster, every primary is asked.
     func holdsKeys(forConsoleAt named: String) -> Bool { isShard ? !isReplica : address == named }
 }
 
 extension PrefixTree.Tally {
-    /// The largest key is not extrapolated, because one outlier would distort a small sample.
+    /// Extrapolates a sample by `factor`. The largest key is not extrapolated, because one outlier would distort a
+    /// small sample.
     func scaled(by factor: Double) -> Self {
         Self(
             keys: 1 + Int64(Double(keys - 1) * factor),

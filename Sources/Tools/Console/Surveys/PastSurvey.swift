@@ -9,7 +9,7 @@ struct PastPeriod {
     var peerFramesPerSecond: Int64?
     var usedBytes: Int64 = 0
     var clients: Int64 = 0
-    /// By the id of a peer: its lag, or its silence.
+    /// By the id of a peer: the node's replication lag behind that peer, or how long the peer has been silent.
     var behindMilliseconds: [Int: Int64] = [:]
     /// Only `:top` measures these two figures; A2.HISTORY does not have them.
     var errorsPerSecond: Int64?
@@ -134,9 +134,9 @@ struct PastSpan {
 final class PastSurvey: Survey {
     static let hourMilliseconds: Int64 = 3_600_000
 
-    /// Nil: all the history that a node has.
+    /// How far back to show; nil shows all the history that a node has.
     var lengthMilliseconds: Int64?
-    /// By address, oldest first.
+    /// Each node's periods by its address, oldest first.
     private(set) var found: [String: [PastPeriod]] = [:]
 
     func requests(to node: NodeReading) -> [[[UInt8]]] { node.isAnswering ? [request("A2.HISTORY")] : [] }

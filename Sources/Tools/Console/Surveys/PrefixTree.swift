@@ -16,7 +16,8 @@ final class PrefixTree {
 
     /// The tally of all keys below this node.
     private(set) var tally = Tally()
-    /// By part, with its separator. The last part of a name has none, and no children.
+    /// The children by the next segment of the name, including its separator. The last segment of a name has no
+    /// separator, and its node has no children.
     private var children: [[UInt8]: PrefixTree] = [:]
     private var isCrowded = false
 
@@ -48,8 +49,8 @@ final class PrefixTree {
         return children.flatMap { part, child in child.patterns().map { (part + $0.pattern, $0.tally) } }
     }
 
-    /// Whether a key that matches a pattern as a glob is also counted for it: a `*` stands for one segment, except in
-    /// the last segment that is distinguished.
+    /// Whether `key`, which must match `pattern` as a glob, is also counted for that pattern. A `*` stands for exactly
+    /// one segment, except at the tree's maximum depth, where it covers the rest of the name.
     static func hasSegments(of pattern: [UInt8], _ key: [UInt8]) -> Bool {
         let count = pattern.count(where: isSeparator)
         return count >= depthMax - 1 || key.count(where: isSeparator) == count

@@ -15,14 +15,15 @@ final class ReplicaSurvey: Survey {
         var isWhole = false
     }
 
-    /// By address.
+    /// The state of the scan on each server, by address.
     private var walks: [String: Walk] = [:]
     /// For the second pass: the keys that differed in the first.
     private let suspects: [[UInt8]]?
 
     init(suspects: [[UInt8]]? = nil) { self.suspects = suspects }
 
-    /// Shards hold different keys, and nodes of a2 have digests.
+    /// Whether this survey applies: there are several Redis or Valkey servers, no shards, which hold different keys,
+    /// and no a2 nodes, which have digests.
     static func suits(_ reading: ClusterReading) -> Bool {
         reading.answering.isEmpty && reading.nodes.count { $0.condition.isForeign } > 1
             && !reading.nodes.contains(where: \.isShard)
@@ -85,7 +86,7 @@ final class ReplicaSurvey: Survey {
         return (reply.bytes ?? Array("\(reply.value)".utf8)).withView { keyHash($0, seed: seed) }
     }
 
-    /// Among the servers that have been read to the end.
+    /// The keys that differ among the servers that have been read to the end, sorted.
     var differingKeys: [[UInt8]] {
         let whole = walks.values.filter(\.isWhole)
         let keys = whole.flatMap { walk in

@@ -7,7 +7,8 @@ import A2RESPClient
 protocol Survey: AnyObject {
     /// The next requests; none for a node that is not involved.
     func requests(to node: NodeReading) -> [[[UInt8]]]
-    /// Returns the milliseconds until the node's next request; nil when its answer is complete.
+    /// Takes a node's replies to `requests(to:)`. Returns the milliseconds until the node's next request; nil when its
+    /// answer is complete.
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64?
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList
 }
@@ -42,7 +43,7 @@ final class SurveyRun {
     private let gatherer: ClusterGatherer
     private let select: [[[UInt8]]]
     private let repeatMilliseconds: Int64?
-    /// By address.
+    /// The connection and progress of each node, by address.
     private var asked: [String: Asked] = [:]
     /// No turn before this monotonic time has anything to do.
     private var dueMilliseconds: Int64 = 0
@@ -56,18 +57,19 @@ final class SurveyRun {
 
     var links: [ClusterLink] { asked.values.filter(\.isAwaited).map(\.link) }
 
-    /// After a turn: every node has completed once, or has failed.
+    /// Whether every node has completed the survey once, or has failed. Meaningful only after the first `turn`.
     var isWhole: Bool { asked.values.allSatisfy(\.isWhole) }
 
     func commandsSent(to address: String) -> Int64 { asked[address]?.link.commandsSent ?? 0 }
 
-    /// Whether there is something new.
+    /// Sends the requests that are due and takes the replies, without blocking. Returns whether there are new results.
     @discardableResult
     func turn(_ reading: ClusterReading) -> Bool {
         guard SystemClock.monotonicMilliseconds >= dueMilliseconds else { return false }
         var isNew = false
         let former = exchange(&asked, with: [:])
-        // Nodes appear, return and change their routes between turns.
+        // Looks again within a second at the latest, because nodes appear, return and change their routes between
+        // turns.
         dueMilliseconds = SystemClock.monotonicMilliseconds + 1000
         for (place, node) in reading.nodes.enumerated() {
             let now = SystemClock.monotonicMilliseconds

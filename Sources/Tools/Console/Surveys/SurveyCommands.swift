@@ -110,7 +110,7 @@ enum SurveyCommands {
 }
 
 extension ViewInvocation {
-    /// With its summary and notes, such a list fits a screen of 24 rows.
+    /// The default limit on rows: with its summary and notes, a list of this length fits a screen of 24 rows.
     static let rowsMax = 16
 
     func run(_ survey: some Survey, database: Int = 0, rowsMax: Int = rowsMax) -> Int32 {

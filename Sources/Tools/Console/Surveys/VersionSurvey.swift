@@ -4,7 +4,7 @@ import A2Base
 import A2OS
 
 final class VersionSurvey: Survey {
-    /// By address and partition.
+    /// The version vectors, by node address and then by partition.
     private var found: [String: [Int64: VersionVector]] = [:]
 
     func requests(to node: NodeReading) -> [[[UInt8]]] { node.isAnswering ? [request("A2.VERSIONS")] : [] }

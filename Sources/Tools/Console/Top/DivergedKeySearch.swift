@@ -33,7 +33,7 @@ final class DivergedKeySearch: Sendable {
         }
     }
 
-    /// Nil: not yet.
+    /// The diverged keys that were found; nil while the search runs.
     var keys: [Key]? { state.withLock { $0.keys } }
 
     func cancel() { state.withLock { $0.isCancelled = true } }

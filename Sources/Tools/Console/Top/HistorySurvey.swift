@@ -103,7 +103,8 @@ final class HistorySurvey: Survey {
             notes: [note])
     }
 
-    /// The operator pastes it into a shell, and a client has chosen the name.
+    /// The shell command that prints a key's history. The name is quoted and sanitized, because a client has chosen it
+    /// and the operator pastes the command into a shell.
     static func command(for name: [UInt8], database: Int, at address: String) -> String {
         "a2 inspect history --node \(address.shellWord)" + (database == 0 ? "" : " --db \(database)") + " "
             + ViewText.plain(String(decoding: name, as: UTF8.self).shellWord)

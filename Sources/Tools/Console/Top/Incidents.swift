@@ -8,7 +8,7 @@ struct NodeEvent {
     let unixMilliseconds: Int64
     let level: String
     let text: String
-    /// With peers named as in the views.
+    /// `text` with the peers named as in the views.
     var shortText: String?
 }
 
@@ -31,7 +31,7 @@ struct LinkIncident: Equatable {
     /// The links that have not returned.
     var broken: Set<Pair> = []
     var eventCount = 0
-    /// The most specific one so far.
+    /// The most specific cause that the events have given so far.
     var cause = ""
     fileprivate var causeRank = -1
 
@@ -139,7 +139,8 @@ extension LinkIncident {
     func summary(_ reading: ClusterReading, unixMilliseconds now: Int64) -> (text: String, isOpen: Bool) {
         func node(_ id: Int) -> NodeReading? { reading.nodes.first { $0.id == id } }
         func label(_ id: Int) -> String { node(id)?.label ?? "node \(id)" }
-        // A node that was removed never links again.
+        // The incident is open while a broken link is still down. Links of a removed node are ignored, because it never
+        // links again.
         let isOpen = broken.contains { pair in
             guard let low = node(pair.low), let high = node(pair.high) else { return false }
             return !low.isLinked(with: high.id) && !high.isLinked(with: low.id)

@@ -1,7 +1,7 @@
 /// Turns a node's successive readings into rates, latency percentiles and the history that `:top` draws.
 import A2RESPClient
 
-/// Command durations in buckets that each reach from half of their bound to their bound.
+/// A histogram of command durations. Each bucket is keyed by its upper bound, and begins at half of that bound.
 struct LatencyHistogram: Equatable {
     private var counts: [Int64: Int64] = [:]
 
@@ -44,7 +44,8 @@ struct NodeCounters {
     let latency: LatencyHistogram
     let information: [String: String]
 
-    /// `ownCommands` is the number that the console has sent, which other servers count like any other.
+    /// `ownCommands` is the number of commands that the console has sent to the node. It is subtracted if the server
+    /// does not count application commands separately.
     init(_ node: NodeReading, ownCommands: Int64, nanoseconds: Int64) {
         func count(_ name: String) -> Int64 { max(node.number(name), 0) }
         self.nanoseconds = nanoseconds
@@ -71,7 +72,7 @@ struct NodeLoad {
 extension NodeLoad {
     init(from former: NodeCounters, to latest: NodeCounters) {
         let seconds = Double(max(latest.nanoseconds - former.nanoseconds, 1_000_000)) / 1e9
-        // CONFIG RESETSTAT counts from 0 again.
+        // Clamped at 0, because CONFIG RESETSTAT resets the counters.
         func rate(_ count: Int64, _ before: Int64) -> Double { min(Double(max(count - before, 0)) / seconds, 1e15) }
         commandsPerSecond = rate(latest.commands, former.commands)
         errorsPerSecond = rate(latest.errors, former.errors)
@@ -91,19 +92,21 @@ extension NodeLoad {
 }
 
 final class NodeTrack {
-    /// Oldest first: those of the last seconds, from one run of the node.
+    /// The counters of the readings of the last seconds, oldest first. All are from one run of the node.
     private var counters: [NodeCounters] = []
-    /// Oldest first: merged periods, then one for each reading.
+    /// The history, oldest first: `merged` has periods that combine several old readings, and `recent` has one period
+    /// for each later reading.
     private var merged: [PastPeriod] = []
     private var recent: [PastPeriod] = []
     private var readUnixMilliseconds: Int64 = 0
     private var keysRepaired: Int64?
     /// When the node last repaired keys, if that was seen.
     private(set) var repairUnixMilliseconds: Int64?
-    /// Nil before the second reading.
+    /// The node's rates and latencies over the last seconds; nil before the second reading.
     private(set) var load: NodeLoad?
 
-    /// Replicated writes arrive in bursts, so a single second would make the rates jump.
+    /// The time over which rates are averaged. Replicated writes arrive in bursts, so a single second would make the
+    /// rates jump.
     private static let windowNanoseconds: Int64 = 5_000_000_000
     private static let recentMax = 320
     private static let mergedAtOnce = 10
@@ -156,7 +159,8 @@ final class NodeTrack {
         merged.removeFirst(merged.prefix { $0.unixMilliseconds.upperBound < start }.count)
     }
 
-    /// The node's own history, then the readings, as far as they end after `start`; at least the latest period.
+    /// The periods that end after `start`: first those of `kept`, the node's own history, then those of the console's
+    /// readings. If there are none, the latest period.
     func periods(after start: Int64, kept: [PastPeriod]) -> [PastPeriod] {
         func tail(_ periods: [PastPeriod]) -> ArraySlice<PastPeriod> {
             var first = periods.count

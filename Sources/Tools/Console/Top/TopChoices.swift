@@ -55,7 +55,7 @@ enum TopLevel: Equatable {
         }
     }
 
-    /// Where Enter leads from any row.
+    /// The level that Enter opens from any row of this level; nil if that depends on the row, or there is none.
     var next: TopLevel? {
         switch self {
         case .value(let key): .copies(key)

@@ -143,7 +143,7 @@ extension ViewTop {
         table.columns[1].title = "BEHIND"
         let links = reading.directions.map { (ends: $0, link: reading.link(reader: $0.reader, writer: $0.writer)) }
         let names = reading.nodes.map { ViewText.width($0.label) }.max() ?? 0
-        // Links that are well keep their order, or the rows would jump with every refresh.
+        // Healthy links are not sorted by lag, or the rows would jump with every refresh.
         let troubled = links.filter { $0.link.state != .up || ($0.link.lagMilliseconds ?? 0) >= 1000 }
         let well = links.filter { $0.link.state == .up && ($0.link.lagMilliseconds ?? 0) < 1000 }
         for ((reader, writer), link) in troubled.sorted(by: { ViewLag.isWorse($0.link, $1.link) }) + well {

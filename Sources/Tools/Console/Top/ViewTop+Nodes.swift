@@ -39,7 +39,7 @@ extension ViewTop {
         return own.diverged * 1000 + own.inFlight
     }
 
-    /// The worst first, by name where two are alike.
+    /// The indices of the nodes in the chosen sort order: the worst first, and by name where two are alike.
     var nodeOrder: [Int] {
         func key(_ node: Int) -> Int64 {
             switch choices.sort {
@@ -130,7 +130,8 @@ extension ViewTop {
         return own.diverged > 0 ? ViewCell("DIVERGED", .bad) : ViewCell(own.inFlight > 0 ? "in flight" : "equal", .dim)
     }
 
-    /// Empty unless a request has waited for long. A node that answers nothing has no percentiles.
+    /// The age and cause of the node's oldest waiting request; empty below 500 ms. It reveals a node that completes no
+    /// requests, and so has no latency percentiles.
     private func waitCell(_ node: NodeReading) -> ViewCell {
         let oldest = node.number("a2_oldest_wait_ms")
         guard oldest >= 500 else { return ViewCell("") }

@@ -2,7 +2,8 @@
 import A2Health
 
 extension ViewTop {
-    /// The worst first; empty if all is well. `hasKeys`: the screen is interactive.
+    /// The alerts, the worst first; empty if all is well. `hasKeys` means that the screen is interactive, so that an
+    /// alert may suggest a key to press.
     func sentences(hasKeys: Bool) -> [ViewCell] {
         let findings = reading.findings
         func cells(_ findings: [Finding]) -> [ViewCell] {

@@ -40,13 +40,13 @@ struct ViewTop: ClusterView {
     }
 
     var reading: ClusterReading
-    /// By node of the reading, oldest first.
+    /// The history of each node of the reading, oldest period first.
     var past: [[PastPeriod]] = []
     var divergedKeys: [DivergedKeySearch.Key] = []
     /// The pane's list; in the nodes pane, the incidents.
     var list: ViewList?
     var digest: Digest?
-    /// By node: the last seconds; nil before its second reading.
+    /// Each node's load over the last seconds; nil before its second reading.
     var loads: [NodeLoad?] = []
     /// By node: the last repair seen since the view was opened.
     var repairUnixMilliseconds: [Int64?] = []
@@ -137,7 +137,7 @@ struct ViewTop: ClusterView {
         return choices.message ?? (choices.mode == .filtering || !choices.filter.isEmpty ? "/" + choices.filter : nil)
     }
 
-    /// The keys of an opened node or key.
+    /// The key bindings to list at the bottom while a node or a drill-down level is open; otherwise nil.
     private func keysOfLevel(_ style: ViewStyle) -> [String]? {
         if choices.mode == .opened {
             return ["Esc back", "c its clients", "e its events", "r repair it", "b save a snapshot", "t time"]

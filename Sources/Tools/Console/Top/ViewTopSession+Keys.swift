@@ -21,7 +21,8 @@ extension ViewTopSession {
             case .pane(let pane): show(pane, of: nil)
             case .line(let line):
                 choices.mode = .browsing
-                // The advice on the screen is written for a shell.
+                // Strips the prefix "a2 console", so that a command suggested on the screen, which is written for a
+                // shell, can be typed as it is.
                 let command = String(line.trimmingPrefix("a2 console\(context.connectionFlags) "))
                 return .stepOut { self.context.runLine(command) }
             }
@@ -134,7 +135,8 @@ extension ViewTopSession {
         if !context.isReadOnly { self.order = SurveyRun(OrderSurvey(order), watch.gatherer) }
     }
 
-    /// Readable only by the owner, since the screen names keys and clients.
+    /// Saves the screen in the current directory. Only the owner may read the files, since the screen names keys and
+    /// clients.
     private func save(_ view: ViewTop, height: Int, _ style: ViewStyle) {
         let digits = ViewNumber.moment(unixMilliseconds: SystemClock.wallMilliseconds).filter(\.isNumber)
         let name = "a2-\(choices.pane.rawValue)-\(digits.prefix(8))-\(digits.dropFirst(8).prefix(6))"

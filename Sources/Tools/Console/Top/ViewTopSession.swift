@@ -14,13 +14,13 @@ final class ViewTopSession: FullScreenView {
     let clients = ClientSurvey()
     /// The command sent by a key press, until it is answered.
     var order: SurveyRun?
-    /// What is on the screen, and so what a key refers to.
+    /// The view that was drawn last. Key presses refer to its rows.
     private(set) var drawn: ViewTop?
     private let past = PastSurvey()
     private let pastRun: SurveyRun
     private let runs: [TopChoices.Pane: SurveyRun]
     private var search: DivergedKeySearch?
-    /// By address.
+    /// The rates and history of each node, by address.
     private var tracks: [String: NodeTrack] = [:]
     /// For each level of `TopChoices.path`: its query, and the row and filter to return to.
     private var opened: [(run: SurveyRun, row: Int, filter: String)] = []
@@ -97,8 +97,8 @@ final class ViewTopSession: FullScreenView {
         choices.filter = level.filter
     }
 
-    /// Makes progress without blocking. Returns whether the screen should be drawn again: the first pane
-    /// shows incidents and digests with the next reading, since drawing costs more than asking.
+    /// Makes progress without blocking. Returns whether the screen should be drawn again. In the nodes pane, new
+    /// incidents and digests wait for the next reading, since drawing costs more than querying.
     func turn() -> Bool {
         if !choices.isPaused { watch.turn(SystemClock.monotonicMilliseconds) }
         var isNew = seenNumber != watch.readingNumber

@@ -10,7 +10,7 @@ enum ColonViews {
     static var names: [String] { ConsoleCommand.views.map(\.name) }
     static var help: [(usage: String, summary: String)] { ConsoleCommand.views.map { ($0.usage, $0.summary) } }
 
-    /// Nil when there is no view of that name.
+    /// Runs the view `name` and returns its exit status; nil if there is no such view.
     static func run(_ name: String, _ words: [[UInt8]], _ session: ConsoleSession) -> Int32? {
         guard let command = ViewCommand.named(name, words) else { return nil }
         if session.settings.isReadOnly, command.variant == "probe" {

@@ -4,7 +4,7 @@ import A2OS
 
 enum ScreenReaction {
     case stay, quit
-    /// Runs on the ordinary screen, and returns whether the view continues.
+    /// Runs the closure on the ordinary screen. The closure returns whether the view continues.
     case stepOut(() -> Bool)
 }
 

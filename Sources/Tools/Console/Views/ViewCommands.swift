@@ -16,7 +16,7 @@ struct ViewContext {
     var database = 0
     var style = ViewStyle()
     var isJSON = false
-    /// Standard input and output are a terminal, so that `:top` may take it.
+    /// Whether standard input and output are a terminal, so that a view may use the full screen.
     var isTerminal = false
     var isReadOnly = false
     var connectionFlags = ""
@@ -39,7 +39,7 @@ struct ViewCommand: Sendable {
     let row: ConsoleCommand
     /// The flag that selects this view among those of one name.
     let variant: String?
-    /// The view's own flags, without and with a value.
+    /// The view's own flags: `flags` take no value, and `valued` take one.
     let flags: [String]
     let valued: [String]
     let takesKey: Bool
@@ -94,7 +94,8 @@ struct ViewCommand: Sendable {
             run: { $0.run(QuotaSurvey(key: $0.key), database: $0.context.database, rowsMax: .max) }),
     ]
 
-    /// `words` follow the name.
+    /// The view with this name, in the variant that `words`, the arguments after the name, select; nil if there is
+    /// none.
     static func named(_ name: String, _ words: [[UInt8]]) -> ViewCommand? {
         all.first { $0.name == name && $0.variant.map { words.contains(Array("--\($0)".utf8)) } != false }
     }
@@ -201,7 +202,8 @@ private func status(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
     let wait = invocation.value("wait") == "0ms" ? 0 : try invocation.milliseconds("wait", hoursMax: 1000)
     let deadline = SystemClock.monotonicMilliseconds + (wait ?? 0)
     let gatherer = invocation.questions.gatherer
-    // A machine that is off answers nothing, and must not delay the answer.
+    // Shortens the connect timeout for discovered nodes, because a machine that is off never answers and would delay
+    // the status.
     if !invocation.has("timeout") { gatherer.limits.peerConnectMilliseconds = 600 }
     while true {
         let saved = (try? NamedNodes.load())?.endpoints.first { $0.description == invocation.context.namedAddress }
@@ -213,7 +215,7 @@ private func status(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
             reading = gatherer.read()
         }
         let view = ViewStatus(reading: reading, isGate: wait != nil, savedConnection: saved?.name)
-        // A node that does not answer may be restarting.
+        // Retries after a network failure too, because a node that does not answer may be restarting.
         guard [ExitStatus.negative, ExitStatus.network].contains(view.status),
             SystemClock.monotonicMilliseconds < deadline,
             invocation.pause(milliseconds: 250)

@@ -7,10 +7,11 @@ struct ViewDigest: ClusterView {
     let reading: DigestReading
     /// A picture of all partitions.
     var showsPartitions = false
-    /// Every key in flight, and not only some.
+    /// Whether every key in flight is listed, instead of at most `inFlightMax`.
     var showsAll = false
 
-    /// In-flight differences resolve themselves; a long list of them would hide real divergence.
+    /// The most keys in flight that are listed. Such differences resolve themselves, and a long list of them would hide
+    /// real divergence.
     private static let inFlightMax = 10
 
     private var shownKeys: [KeyDifference] {
@@ -59,7 +60,8 @@ struct ViewDigest: ClusterView {
         return lines + table.lines(style) + (details + reading.cluster.remarks).wrapped(style)
     }
 
-    /// Nil until each node has compared all its partitions with a peer.
+    /// The age of the oldest anti-entropy comparison on any compared node. Nil until each node has compared all its
+    /// partitions with a peer.
     private var oldestComparisonMilliseconds: Int64? {
         let ages = reading.compared.map { reading.cluster.nodes[$0.index].oldestComparisonMilliseconds ?? -1 }
         return ages.allSatisfy { $0 >= 0 } ? ages.max() : nil
@@ -79,7 +81,8 @@ struct ViewDigest: ClusterView {
             return reading.cluster.nodes[reading.compared[place].index].stateCell
         }
         guard agreement != .equal else { return isIncomplete ? ViewCell("compared") : ViewCell("equal", .good) }
-        // The roots of a spread cluster differ anyway.
+        // Goes by the differing keys in a spread cluster, whose root digests always differ because the nodes hold
+        // different partitions.
         guard !reading.cluster.isSpread else {
             return reading.keys.contains { $0.outliers.contains(place) }
                 ? ViewCell("differs", agreement.tone) : ViewCell("")
@@ -116,7 +119,8 @@ struct ViewDigest: ClusterView {
         return ViewLine((clauses + omission).joined(separator: "; ") + ".", tone)
     }
 
-    /// Nil for a compared node that has no difference of its own, other than writes in flight.
+    /// A clause that says how a compared node has diverged or is behind. Nil if it has no difference of its own, other
+    /// than writes in flight.
     private func fault(of place: Int) -> String? {
         let diverged = reading.keys.count { $0.agreement == .diverged && $0.outliers.contains(place) }
         if diverged > 0 { return "\(reading.label(place)) has diverged in " + ViewNumber.count(diverged, "key") }
@@ -169,7 +173,7 @@ struct ViewDigest: ClusterView {
     // MARK: Keys
 
     private func keyLines(_ style: ViewStyle) -> [ViewLine] {
-        // A partial set of fingerprints would be useless.
+        // Shows the fingerprints of all nodes or of none, because a partial set would be useless.
         let full = keyTable(showsFingerprints: true).lines(ViewStyle(width: .max))
         let isTight = full.contains { $0.width > style.width }
         var lines = isTight ? keyTable(showsFingerprints: false).lines(style) : full

@@ -25,7 +25,7 @@ struct ViewLag: ClusterView {
         return [sentence].wrapped(style) + detail + (reading.remarks + tunnels).wrapped(style)
     }
 
-    /// A shorter lag is the normal delay of a network.
+    /// The lag from which a node is said to be behind. A shorter one is the normal delay of a network.
     private static let behindMillisecondsMin: Int64 = 1000
 
     /// The answer: "eu and us are up to date; ap is 6.7 s behind".
@@ -168,7 +168,7 @@ struct ViewLag: ClusterView {
             ])
     }
 
-    /// Also a part of other documents.
+    /// The state and lag of every direction of replication as JSON. Other views include it in their documents too.
     static func links(_ reading: ClusterReading) -> JSONValue {
         .list(
             reading.directions.map { reader, writer in

@@ -12,7 +12,7 @@ enum ProbeOutcome: Equatable {
 struct ProbeReading: Equatable {
     struct Run: Equatable {
         var writer: Int
-        /// Nil: the write succeeded.
+        /// Why the write of the marker failed; nil if it succeeded.
         var failure: String?
         /// By node.
         var outcomes: [ProbeOutcome]

@@ -26,7 +26,8 @@ final class ViewScreen {
         terminal.restore()
     }
 
-    /// A signal that came meanwhile; the caller restores the screen, then raises it anew.
+    /// Takes the signal that has arrived since the last call, if any. The caller must restore the screen and then raise
+    /// the signal again.
     func pendingSignal() -> Int32? { terminal.takeSignal() }
 
     static var size: (width: Int, height: Int) {

@@ -15,7 +15,7 @@ struct SideRow: Equatable {
     var name: String
     /// By node; nil if the node has no value.
     var cells: [SideCell?]
-    /// Equal on converged nodes. Other rows are node-local, such as a value's encoding.
+    /// Whether converged nodes have equal values in this row. False for node-local rows, such as a value's encoding.
     var isShared = true
 
     /// Compares only the nodes that were asked and answered.

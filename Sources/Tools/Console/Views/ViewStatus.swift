@@ -6,7 +6,8 @@ import A2RESPClient
 
 struct ViewStatus: ClusterView {
     let reading: ClusterReading
-    /// The exit status decides whether a rolling restart may continue, so faults of an application do not count.
+    /// Whether the exit status decides if a rolling restart may continue. If so, findings that are an application's
+    /// fault do not make it negative.
     var isGate = false
     /// The name of the saved connection that leads to the node that was asked.
     var savedConnection: String?
@@ -62,7 +63,8 @@ struct ViewStatus: ClusterView {
         return lines + [line]
     }
 
-    /// The address that its peers know is more useful than the loopback address of the node that was asked.
+    /// The node's client address as its peers know it, or else the address that was asked, which may be a less useful
+    /// loopback address.
     private func address(of node: NodeReading) -> String {
         reading.nodes.lazy.flatMap(\.peers).first { $0.id == node.id && !$0.clientAddress.isEmpty }?.clientAddress
             ?? node.address

@@ -6,7 +6,7 @@
 /// A cell's highlighting. The text must also be clear without colour.
 enum ViewTone: Equatable {
     case plain, dim, strong, good, warning, bad
-    /// For a key or field; a keyword or number; a changed value.
+    /// `name` is for a key or field, `keyword` for a keyword or number, and `marked` for a changed value.
     case name, keyword, marked
 
     func paint(_ text: String) -> String { self == .plain ? text : escape + text + "\u{1B}[0m" }
@@ -122,9 +122,11 @@ extension ViewLine {
 struct ViewColumn {
     var title: String
     var isRight = false
-    /// Never truncated, for names with a common prefix.
+    /// Whether the column is never truncated. Set it for names with a common prefix, which would become
+    /// indistinguishable.
     var isWhole = false
-    /// 0 is always shown; of the others, the highest is dropped first.
+    /// The order in which columns are dropped if the table is too wide: the highest rank first. Rank 0 is never
+    /// dropped.
     var rank = 0
     /// Other columns are dropped to give this column up to this width. Beyond that, it is truncated instead.
     var sufficientWidth = Int.max

@@ -94,7 +94,8 @@ enum ViewText {
         return result + "\""
     }
 
-    /// Could control the terminal or make different texts look the same. The emoji joiner does neither.
+    /// Whether the character must be escaped, because it could control the terminal or make different texts look the
+    /// same. The emoji joiner U+200D is exempt.
     static func isHidden(_ scalar: Unicode.Scalar) -> Bool {
         isControl(scalar) || !scalar.isASCII && scalar.value != 0x200D && scalar.properties.generalCategory == .format
     }
@@ -175,7 +176,7 @@ enum ViewNumber {
 extension ViewNumber {
     private static let units: Set<String> = ["ms", "s", "m", "h", "d", "B", "KB", "MB", "GB", "TB"]
 
-    /// Where a text may be broken: a number stays with its unit.
+    /// Splits a text into the words between which it may be wrapped. A number and its unit are one word.
     static func words(of text: String) -> [String] {
         var words: [String] = []
         for word in text.split(separator: " ") {
@@ -198,7 +199,7 @@ extension ViewNumber {
         String(moment(unixMilliseconds: unixMilliseconds).dropFirst(11).prefix(8))
     }
 
-    /// With month and day where it is more than half a day ago.
+    /// The time of day, with month and day if it is more than twelve hours before `now`.
     static func time(unixMilliseconds: Int64, now: Int64) -> String {
         let day =
             unixMilliseconds < now - 43_200_000 ? moment(unixMilliseconds: unixMilliseconds).dropFirst(5).prefix(6) : ""

@@ -14,7 +14,8 @@ extension Tool {
         return location
     }
 
-    /// Without the backups of other clusters than --cluster-id, and those that --without names.
+    /// The catalog of the store's backups, limited to the cluster of --cluster-id, and without the backups that
+    /// --without names.
     func backupCatalog() throws -> BackupCatalog {
         var catalog = try BackupCatalog(backupLocation().open(), clusterID: value("cluster-id") ?? "")
         for ids in try arguments.values("without").map(catalog.existingIDs) { catalog.ignore(ids) }
@@ -76,7 +77,8 @@ struct BackupChoice {
         }
         catalog = try tool.backupCatalog()
         clusterID = try catalog.onlyClusterID() ?? ""
-        // `list` ignores backups that lack an object, and so offers more times. Such a time must be accepted here too.
+        // If the time is not restorable, tries again without the backups that lack an object. `a2 backup list` ignores
+        // those, and every time that it offers must be accepted here.
         if let until, catalog.timeline(of: clusterID).point(at: until) == nil {
             var checked = catalog
             try checked.findMissingObjects { _ in true }
@@ -155,7 +157,8 @@ struct BackupChoice {
         return history
     }
 
-    /// See `BackupCatalog.unpack`. Nil if the backup is damaged; `catalog.damage` says how.
+    /// Calls `BackupCatalog.unpack` with a progress indicator, and returns its result. Nil if the backup is damaged;
+    /// `catalog.damage` says how.
     mutating func unpack(_ backup: BackupIndex, untilUnixMilliseconds time: Int64, into copy: DirectoryCopy?) throws
         -> Int64?
     {

@@ -17,8 +17,8 @@ struct BackupSnapshot: SnapshotSource {
     private var strongKeys = StrongKeys()
     private var releases: [Release] = []
 
-    /// A RELEASE that has ended on some nodes only. Clocks differ, so the backups of the other nodes may be cut before
-    /// those nodes took over the keys.
+    /// A RELEASE that had ended on only some nodes at the time to restore. Clocks differ, so the backups of the other
+    /// nodes (`unawareHolders`) may end before those nodes turned the keys into CRDT keys.
     private struct Release {
         let keyspace: OpenKeyspace
         let unawareHolders: [Int]
@@ -33,7 +33,8 @@ struct BackupSnapshot: SnapshotSource {
         let point = choice.point
         let moment = UndoMoment(end: PastEnd(unixMilliseconds: point.unixMilliseconds))
         past = try PastSnapshot(history, keyspaces: [], moment: moment, keys: KeySelection(), tool: tool)
-        // A keyspace follows the majority of its voters' clocks.
+        // The time for strong keyspaces is corrected by the median lead of the nodes' clocks, because a keyspace's time
+        // follows the majority of its voters' clocks.
         let leads = point.sources.compactMap { $0.scope(at: point.unixMilliseconds)?.clockLeadMilliseconds }.sorted()
         let time = point.unixMilliseconds + (leads.dropFirst(leads.count / 2).first ?? 0)
         let copies = try history.keyspaces { _ in true }
@@ -88,7 +89,8 @@ struct BackupSnapshot: SnapshotSource {
         return nil
     }
 
-    /// Strong keys keep their stamps, because a version must never fall.
+    /// The partition's CRDT keys with new stamps, plus its strong keys. Strong keys keep their stamps, because a key's
+    /// version must never fall.
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8] {
         let holders = releases.isEmpty ? [] : try past.holders(of: partition)
         let unfinished = releases.filter { holders.allSatisfy($0.unawareHolders.contains) }

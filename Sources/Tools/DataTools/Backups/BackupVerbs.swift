@@ -131,7 +131,8 @@ public enum BackupVerbs {
         }
         let onlyCluster = try catalog.onlyClusterID()
         guard let keep = try tool.arguments.duration("keep", in: .seconds(1) ... .seconds(3660 * 86_400)) else {
-            // No index names the cluster if all are damaged, or if an interrupted prune has marked them as expired.
+            // Goes by the prefixes of the backup ids here, because no index names the cluster if all indexes are
+            // damaged, or if an interrupted prune has marked them as expired.
             guard Set(catalog.allIDs.map { $0.prefix(32) }).count <= 1 else {
                 throw ToolFailure.refused("--cluster-id matches the backups of several clusters: give the whole id")
             }

@@ -5,7 +5,7 @@ import A2OS
 import A2ToolSupport
 
 final class ByteSource {
-    /// For messages.
+    /// The input's name for messages.
     let name: String
     /// Nil for in-memory input.
     private let descriptor: Int32?

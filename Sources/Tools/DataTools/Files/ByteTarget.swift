@@ -5,7 +5,7 @@ import A2RDB
 import A2ToolSupport
 
 final class ByteTarget {
-    /// For messages; nil for standard output.
+    /// The file's final path; nil for standard output.
     let path: String?
     private let descriptor: Int32
     private var buffer = ByteBuffer(capacity: ByteTarget.chunkBytes)

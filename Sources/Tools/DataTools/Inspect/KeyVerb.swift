@@ -157,7 +157,7 @@ enum KeyDescription {
 }
 
 public enum ReplyText {
-    /// On one line.
+    /// A reply as text on one line.
     public static func short(_ reply: ReplyValue) -> String {
         if let entries = reply.entries, case .map = reply.plain {
             return "{" + entries.map { "\($0.key.text ?? ""): \(short($0.value))" }.joined(separator: ", ") + "}"

@@ -41,7 +41,8 @@ public enum LogVerb {
         return reading.report(tool)
     }
 
-    /// Numbers, or names of files as 00000001.a2l.
+    /// The segments that the operands select, by number or by a file name such as 00000001.a2l; nil without operands,
+    /// which selects all.
     private static func segments(_ tool: Tool) throws -> Set<UInt64>? {
         if tool.arguments.operands.isEmpty { return nil }
         return Set(

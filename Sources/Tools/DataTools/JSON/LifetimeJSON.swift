@@ -21,7 +21,8 @@ extension LifetimeMark.Flags {
 }
 
 extension JSONWriter {
-    /// The zero stamp is left out: a record's mark has the stamp of its frame.
+    /// Writes a mark's fields. A zero stamp is left out: it means that the mark belongs to a record, and has the stamp
+    /// of its frame.
     mutating func mark(_ mark: LifetimeMark) {
         if !mark.dot.isZero { field("stamp", mark.dot) }
         flags(mark.flags)

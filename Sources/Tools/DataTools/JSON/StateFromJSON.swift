@@ -9,7 +9,7 @@ final class StateFromJSON {
     let partition: Int
     /// Lengths of the pieces the state was written in.
     private let givenPieces: [Int]
-    /// A single piece if none are given, as after a manual edit.
+    /// The lengths of the pieces to write: `givenPieces`, or a single piece if none are given, as after a manual edit.
     var pieces: [Int] { givenPieces.isEmpty ? [bytes.count] : givenPieces }
     var bytes = ByteBuffer(capacity: 64 * 1024)
     private var isInSlice = false

@@ -102,7 +102,7 @@ extension JSONWriter {
         }
     }
 
-    /// For a report: `place`, but a system record has the field "record" instead of "db" and "key".
+    /// Like `place`, for a report: a system record gets the field "record" instead of "db" and "key".
     public mutating func reportedPlace(_ key: DatabaseKey) {
         guard let label = key.recordLabel else { return place(key) }
         field("record", label)
@@ -155,7 +155,7 @@ extension JSONWriter {
         }
     }
 
-    /// The visible value is informational and is not read back.
+    /// Writes a key's state. The field "shows", its visible value, is informational and is not read back.
     mutating func state(_ state: KeyState) {
         if let value = state.visible(at: .min) { field("shows", value) }
         field("modified", state.modified)

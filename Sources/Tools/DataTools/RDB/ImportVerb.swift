@@ -74,13 +74,13 @@ public struct ImportReport {
     var keys = 0
     var counters = 0
     var expired = 0
-    /// By type.
+    /// The number of skipped keys, by type or other reason.
     private(set) var skipped: [String: Int] = [:]
     /// The first few keys of the skipped ones, for the operator to find them.
     public private(set) var skippedKeys: [String] = []
     var facts: [(name: String, value: String)] = []
 
-    /// Redis drops empty collections too when it loads a dump.
+    /// Whether nothing was skipped except empty collections, which Redis also drops when it loads a dump.
     public var isComplete: Bool { skipped.keys.allSatisfy { $0.hasPrefix("empty ") } }
 
     mutating func skip(_ type: String, count: Int = 1) {
@@ -142,7 +142,8 @@ public struct ImportRules {
         return key.value.canonicalInteger
     }
 
-    /// Clamps the deadline, because the maximum means "never" in a state.
+    /// Whether a key's deadline has passed, and the deadline to store. That is kept below the largest integer, which
+    /// means "never" in a state.
     func deadline(_ given: Int64?) -> (isPast: Bool, deadline: Int64?) {
         guard let given else { return (false, nil) }
         return (given <= now, min(given, .max - 1))
@@ -170,7 +171,8 @@ public enum ImportVerb {
         var writer: NodeWriter?
         if let node = tool.value("into") {
             let connection = try NodeAccess.connect(node, tool.arguments)
-            // The checksum is at the end of a dump, and a damaged value must not replace a good one before it is read.
+            // Reads the whole dump once before writing anything. Its checksum is at the end, and a damaged value must
+            // not replace a good one.
             if source.isRepeatable { try source.forEachKey(&report) { (_) throws(ToolFailure) in } }
             let made = try NodeWriter(connection)
             report = try write(source, into: made, rules, replaces: !tool.has("keep-existing"))

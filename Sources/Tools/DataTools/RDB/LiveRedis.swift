@@ -14,16 +14,18 @@ public struct LiveRedis: ImportSource {
     private let tool: Tool
     /// For a sample: the number of keys to read from each database of each shard.
     var keysMax = Int.max
-    /// Only these are read, and their keys get the target's numbers.
+    /// The source's databases that are read, and the numbers that they get in the target.
     public var databases = DatabaseMap.whole
 
     /// Connects to all shards first, so that an unreachable one fails the import before it has written anything.
-    /// `isFollower`: it will be read while it follows a source, and so holds all keys even in a spread cluster.
+    /// `isFollower` means that the server is an a2 node that is following a Redis source; such a node holds all keys
+    /// even in a spread cluster.
     public init(_ named: Connection, _ rules: ImportRules, _ tool: Tool, isFollower: Bool = false) throws {
         guard try isFollower || named.info()["a2_spread"] != "1" else {
             throw ToolFailure.refused("\(named.endpoint) is a node of a spread cluster: use a2 snapshot save --cluster")
         }
-        // A replica that has lost its link still has data, and importing that may be the purpose.
+        // Refuses only a replica that has never had the data. One that has lost its link still has data, and importing
+        // that may be the purpose.
         if !isFollower, let replication = try? named.info("replication"),
             replication["master_link_status"] == "down", replication["master_link_down_since_seconds"] == "-1",
             try KeyFetcher(named).keyCounts().isEmpty

@@ -13,7 +13,7 @@ final class RDBWriter {
     private var layout = RDBLayout()
     private var scratch = ByteBuffer(capacity: 4096)
     private(set) var keys = 0
-    /// Hashes with field deadlines that this version cannot store.
+    /// The number of hashes whose field deadlines were dropped, because this RDB version cannot store them.
     private(set) var hashesWithoutDeadlines = 0
     private(set) var librariesLeftOut = 0
     private let version: Int

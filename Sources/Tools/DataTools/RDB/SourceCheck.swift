@@ -70,14 +70,15 @@ public struct SourceCheck {
     private static func hasCommand(_ name: String) -> Bool {
         let words = name.split(separator: "|").map(String.init)
         guard let first = words.first, !operatingCommands.contains(first.lowercased()) else { return true }
-        // Only the search module itself calls these.
+        // Commands with the prefix _FT. are no obstacle, because only the search module itself calls them.
         if first.lowercased().hasPrefix("_ft.") { return true }
         // The row of SWAPDB exists only to refuse it.
         guard first != "swapdb", let row = first.withBytes(CommandTable.shared.find) else { return false }
         return words.count < 2 || !row.pointee.isContainer || words[1].withBytes(row.pointee.subcommand) != nil
     }
 
-    /// Hosted services refuse some of these questions.
+    /// Checks the server's modules, users and other setup. Error replies are tolerated, because hosted services refuse
+    /// some of these commands.
     private mutating func checkServer(_ connection: Connection) throws {
         for module in try connection.call("MODULE", "LIST").elements ?? [] {
             // a2 has JSON and search. Valkey and Redis 8 always list lua and vectorset; the commands and keys show if

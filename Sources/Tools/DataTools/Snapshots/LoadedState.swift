@@ -22,7 +22,8 @@ class PartitionReader {
 
     deinit { context.deinitialize(count: 1).deallocate() }
 
-    /// By default also the keys of the system records. A ledger is exported as its quota's remaining amount.
+    /// Calls `body` with each visible key of `selection`. Without a selection, that includes the keys of the system
+    /// records. Ledgers are not passed as keys; each quota carries its remaining amount instead.
     final func forEachKey(
         of selection: KeySelection? = nil, lostShares: LostShares = LostShares(),
         _ body: (VisibleKey) throws(ToolFailure) -> Void
@@ -85,7 +86,7 @@ final class LoadedState: PartitionReader {
         return bytes.array
     }
 
-    /// Also counts what an export of the visible values leaves out.
+    /// Loads the state, and adds to `losses` what an export of the visible values leaves out.
     convenience init(_ state: ByteView, partition: Int, at now: Int64, _ losses: inout Losses) throws(ToolFailure) {
         try self.init(state, partition: partition, at: now)
         if state.isEmpty { return }

@@ -15,7 +15,8 @@ import A2ToolSupport
 
 final class NodeWriter {
     enum Style {
-        /// Commands that Redis has too, where they are exact. The writer continues after an error.
+        /// Writes with commands that Redis has too, wherever those restore the value exactly. The writer continues
+        /// after an error.
         case commands
         /// A2.RESTORE, so that concurrent writes on other nodes win. The first error ends the writing.
         case yielding
@@ -51,7 +52,8 @@ final class NodeWriter {
     private(set) var failed = 0
     private(set) var firstError: String?
 
-    /// The node runs this many parts in under a millisecond, and then serves other clients.
+    /// A round is sent once it has this many parts, where each command counts as one too. The node runs this many in
+    /// under a millisecond, and then serves other clients.
     private static let partsPerRound = 256
     private static let bytesPerRound = 1 << 20
     private static let retryMillisecondsMax: Int64 = 30_000
@@ -88,7 +90,7 @@ final class NodeWriter {
         }
     }
 
-    /// An index or an alias that the node has already keeps its definition.
+    /// Creates the entries of a system record. An index or an alias that the node has already keeps its definition.
     func create(_ entries: [SystemDefinition.Entry], of record: SystemDefinition) throws(ToolFailure) {
         try select(record.row.moduleDatabase)
         for entry in entries { try enqueue(entry.creation, .other) }

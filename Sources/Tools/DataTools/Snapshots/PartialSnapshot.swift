@@ -31,7 +31,8 @@ private struct PartialSnapshot: SnapshotSource {
 }
 
 extension SnapshotSource {
-    /// The holding is in the footer, so a snapshot in text format has to be read to its end.
+    /// The partitions that the snapshot's node held. They are recorded in the footer, so a snapshot in text format has
+    /// to be read to its end.
     func holding() throws(ToolFailure) -> Holding {
         if let footer = try description.footer { return footer.holding }
         return try forEachSection { _, _, _ in }.holding

@@ -23,13 +23,15 @@ struct RenewedSnapshot: SnapshotSource {
     private let now: Int64
     private let keyspaces: [OpenKeyspace]
     private let lostShares: LostShares
-    /// Keyspaces whose keys the caller adds too, but which are left out of the catalog.
+    /// Keyspaces that are being released. The caller adds their keys to the renewed states, as it does for `keyspaces`,
+    /// but they are left out of the catalog.
     var releasedKeyspaces: [OpenKeyspace] = []
 
     var name: String { source.name }
     var description: SnapshotDescription { SnapshotDescription(header: header, footer: nil) }
 
-    /// `keyspaces` are those whose keys the caller adds. The catalog loses all others. `node` defaults to the source's.
+    /// `keyspaces` are the strong keyspaces whose keys the caller adds to the renewed states; all others are removed
+    /// from the catalog. `node` is the id of the node that writes the new stamps, by default the source's.
     init(
         _ source: any SnapshotSource, keyspaces: [OpenKeyspace], lostShares: LostShares = LostShares(),
         node: Int? = nil, nowMilliseconds now: Int64
@@ -135,8 +137,8 @@ struct RenewedSnapshot: SnapshotSource {
         return StateExport.ofOneMoment(entries.view, stamp, partition: partition)
     }
 
-    /// The cells of a new ledger for a quota, in which the restored node owns all remaining tokens, or has spent all
-    /// the others.
+    /// The cells of a quota's new ledger, with the same number of tokens left. For a budget, the restored node owns all
+    /// of them. For a rate, the tokens in use are booked as spent by that node.
     private func ledger(of key: KeyHandle) -> [(name: [UInt8], value: [UInt8])] {
         guard let rule = key.quotaRule else { return [] }
         let node = UInt8(truncatingIfNeeded: header.owner.node)
@@ -164,7 +166,7 @@ struct RenewedSnapshot: SnapshotSource {
         return fields.map { ($0.name(of: entry.id), $1) }
     }
 
-    /// Nil for entries that are no longer visible.
+    /// The entry with its stamps replaced; nil if it is no longer visible.
     private func renew(
         _ entry: StateEntry, _ horizons: inout CollectionHorizons, _ isShown: (CellPlace) -> Bool
     ) -> StateEntry? {

@@ -43,7 +43,8 @@ public enum RestoreVerb {
         if tool.has("as-new-writes"), tool.has("keep-identity") {
             throw UsageError("--as-new-writes and --keep-identity cannot be combined")
         }
-        // Strong keys keep their stamps, because a version must never fall.
+        // Separates the strong keys first, so that they keep their stamps even with --as-new-writes: a key's version
+        // must never fall.
         let separated = try SeparatedSnapshot(source)
         var rest: any SnapshotSource = separated ?? source
         let held = survey.footer.holding.withData
@@ -102,7 +103,8 @@ public enum RestoreVerb {
         guard left.contains("identity") || left.contains("LOCK") else {
             throw ToolFailure.refused("\(path) is neither empty nor an a2 data directory: choose another --data-dir")
         }
-        // A restore that failed leaves a lock, and after a crash also a part of its files.
+        // The directory counts as unused if it has only the leftovers of a failed restore: a lock and, after a crash,
+        // unfinished files.
         let isUnused =
             !left.contains("identity")
             && left.allSatisfy {
@@ -234,15 +236,15 @@ struct RestorePlan {
         }
         let incarnation = Entropy.bytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }
         let node = given.map { UInt8($0) } ?? max(UInt8(truncatingIfNeeded: old.node), 1)
-        // Chooses the node's replica id that was used longer ago: the source is less likely to have written more under
-        // it.
+        // Of the node's two replica ids, chooses the one that was used longer ago, because the snapshot's source is
+        // less likely to have written under it since.
         func lastUse(_ replica: Replica) -> Stamp {
             replica == written.replica ? .distantFuture : survey.versions[replica]
         }
         let choices = [Replica(node: node), Replica(restoredNode: node)]
         let replica = (node == old.node ? choices.reversed() : choices).min { lastUse($0) < lastUse($1) } ?? choices[0]
         owner = LogOwner(node: UInt32(node), replica: UInt32(replica.rawValue), incarnation: incarnation)
-        // A different node id writes as its own replica and has no earlier writes.
+        // Under a different node id, the node writes as a new replica and has no earlier writes of its own.
         origin = SnapshotOrigin(
             replica: node == old.node ? written.replica : replica,
             countsOthers: written.countsOthers, clusterID: written.clusterID, holding: written.holding)
@@ -259,7 +261,8 @@ struct RestorePlan {
         return identity
     }
 
-    /// The identity is written last, because it marks the directory as complete.
+    /// Writes the snapshot into the data directory. The identity is written last, because it marks the directory as
+    /// complete.
     func write(_ source: any SnapshotSource, strong: SeparatedSnapshot?, into directory: borrowing DataDirectory) throws
     {
         let path = directory.path

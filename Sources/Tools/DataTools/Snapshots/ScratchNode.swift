@@ -65,7 +65,8 @@ final class ScratchNode {
         for index in 0..<Slots.partitionCount { quarantine.watch(partitions[index]) }
     }
 
-    /// The file has no name, so it is gone when the tool ends. /tmp is no default, because it is often in memory.
+    /// Creates a tier in TMPDIR or /var/tmp; not in /tmp, which is often in memory. Its file has no name, so it is gone
+    /// when the tool ends.
     private static func temporaryTier(cluster: String) throws(ToolFailure) -> Tier {
         var configuration = Tier.Configuration(
             directory: Environment.all["TMPDIR"] ?? "/var/tmp",

@@ -94,7 +94,8 @@ public struct SnapshotSurvey {
     let name: String
     public let header: SnapshotHeader
     let footer: SnapshotFooter
-    /// Over everything stored, computed as the writer did.
+    /// The digest of all stored keys, expired ones included. It is computed as the snapshot's writer did, to be
+    /// compared with the footer's.
     let digest: StateDigest
     /// The digest that a node with this data would give in reply to A2.DIGEST now.
     let now: StateDigest

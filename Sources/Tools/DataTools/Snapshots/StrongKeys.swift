@@ -18,8 +18,8 @@ import A2ToolSupport
 struct OpenKeyspace: Equatable {
     let id: KeyspaceID
     let definition: KeyspaceDefinition
-    /// The catalog's RELEASE order, if any. An export compares it to notice that a release has begun and failed
-    /// meanwhile.
+    /// The catalog's RELEASE order, if any. An export compares the keyspaces before and after it runs, and this field
+    /// reveals a release that has begun and failed meanwhile.
     var release: ConversionOrder?
 
     static let catalogPartition = Slots.partition(of: KeyspaceCatalog.key)
@@ -142,7 +142,7 @@ struct StrongKeys {
     private func appended(to state: [UInt8], of partition: Int) -> [UInt8] {
         guard let slice = cells[partition] else { return state }
         var whole = ByteBuffer(capacity: state.count + slice.bytes.count + 64)
-        // Without the tag that ends the state.
+        // Copies the state without its last byte, the tag that ends it.
         state.withView { whole.append($0.slice(0, $0.count - 1)) }
         StateExport.beginSlice(
             versions: versions, fences: VersionVector(), settleCut: versions.stamps.max() ?? .zero, into: &whole)
@@ -156,13 +156,13 @@ struct StrongKeys {
 /// A snapshot without its strong keys, which it keeps for the folders of their keyspaces.
 final class SeparatedSnapshot: SnapshotSource {
     let keyspaces: [OpenKeyspace]
-    /// Known after `forEachSection`.
+    /// The number of strong keys that were separated. Known after `forEachSection`.
     private(set) var strongKeyCount = 0
     private let source: any SnapshotSource
     private var cells: [Cells] = []
     private var latestStamp = Stamp.zero
 
-    /// Known after `forEachSection`.
+    /// The encoded size of the strong keys. Known after `forEachSection`.
     var strongByteCount: Int { cells.reduce(0) { $0 + $1.bytes.count } }
     var name: String { source.name }
     var description: SnapshotDescription {
@@ -205,7 +205,7 @@ final class SeparatedSnapshot: SnapshotSource {
         }
     }
 
-    /// Call after `forEachSection`.
+    /// Writes a folder for each keyspace with its keys. Call it after `forEachSection`, which collects them.
     func writeKeyspaces(into directory: String) throws {
         let createdMilliseconds = try description.header.createdUnixMilliseconds
         for (keyspace, cells) in zip(keyspaces, cells) {

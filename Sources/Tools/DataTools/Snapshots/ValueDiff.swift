@@ -92,8 +92,9 @@ public struct ValueDiff {
         self.report = report
     }
 
-    /// Reads the differing keys again, with `catchUp` between the sides, and forgets those that have become equal.
-    /// Returns those that the left side has changed meanwhile, about which nothing can be said.
+    /// Reads the differing keys again, calling `catchUp` between the reads of the two sides, and forgets those that
+    /// have become equal. Returns the keys that still differ but changed on the left side meanwhile, so that the
+    /// comparison proves nothing.
     @discardableResult
     public mutating func recheck(_ left: LiveRedis, _ right: LiveRedis, catchUp: () throws -> Void) throws -> Set<
         WaitedKey

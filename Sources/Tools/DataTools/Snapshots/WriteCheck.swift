@@ -14,7 +14,8 @@ struct CheckedKey {
     let deadline: Int64?
 
     var shown: String { DatabaseKey(database: database, key: name).shown }
-    /// The margin is for the difference between the clocks.
+    /// Whether the key has expired, or does so within a second. The margin is for the difference between the clocks of
+    /// tool and node.
     var hasExpired: Bool { (deadline ?? .max) < SystemClock.wallMilliseconds + 1000 }
 }
 
@@ -27,7 +28,7 @@ extension CheckedKey {
 
 final class WriteCheck {
     private let connection: Connection
-    /// Nil for Redis.
+    /// The session that reaches all members of an a2 cluster; nil for Redis.
     private let session: ClusterSession?
     private var evictionCountsAtStart: [String: Int64] = [:]
     private var unchecked = ByteBuffer()
@@ -129,7 +130,8 @@ final class WriteCheck {
 }
 
 extension InfoText {
-    /// A node evicts in the background, so it may not have begun when the last key is written.
+    /// Whether the server is above maxmemory with an eviction policy. It evicts in the background, so it may not have
+    /// begun when the last key is written.
     fileprivate var isAboutToEvict: Bool {
         guard self["maxmemory_policy"] != "noeviction", let limit = integer("maxmemory"), limit > 0 else {
             return false

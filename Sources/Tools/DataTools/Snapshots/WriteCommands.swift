@@ -37,13 +37,15 @@ final class RESPTarget: SnapshotTarget {
 }
 
 enum WriteCommands {
-    /// Nothing if the connection is in that database already.
+    /// The SELECT command that switches to `database`, and updates `selected`. Empty if `database` is nil or already
+    /// selected.
     static func selecting(_ database: Int?, _ selected: inout Int) -> [[[UInt8]]] {
         guard let database, exchange(&selected, with: database) != database else { return [] }
         return [.init(words: "SELECT", "\(database)")]
     }
 
-    /// `keepsExisting`: an existing key is not overwritten.
+    /// The commands that recreate a key. `selected` is the connection's database, and is updated if they include a
+    /// SELECT. With `keepsExisting`, they do not overwrite an existing key.
     static func of(_ key: VisibleKey, selected: inout Int, keepsExisting: Bool = false) -> [[[UInt8]]] {
         if key.isOfSystem {
             return key.records(carriedBy: .commands).flatMap { record in
@@ -98,7 +100,8 @@ enum WriteCommands {
         return slices
     }
 
-    /// The payloads of A2.RESTORE for a collection, each of which extends the earlier ones.
+    /// Calls `body` with each payload of A2.RESTORE for a key, until it returns false. A large collection has several,
+    /// each of which extends the earlier ones.
     static func exactPayloads(of key: VisibleKey, _ body: ([UInt8], _ isLast: Bool) throws(ToolFailure) -> Bool)
         throws(ToolFailure)
     {

@@ -12,8 +12,8 @@ import A2Storage
 import A2ToolSupport
 
 final class ClusterHistory {
-    /// Where the log of a backup ends. Its copy has little beyond that, so the last write before the time counts,
-    /// whatever the clock has shown earlier.
+    /// The time up to which the log of a backup is replayed. The unpacked copy has little beyond that time, so the
+    /// replay ends at the last write dated before it, even if a clock that was set back dated earlier writes later.
     struct BackupCut {
         let unixMilliseconds: Int64
         let clock: BatchClock
@@ -41,7 +41,8 @@ final class ClusterHistory {
 
     init(directory: String) throws { try add(directory, named: directory) }
 
-    /// Asks the other members only for what the connected node may lack.
+    /// Uses the history of the connected node. Also fetches those of the other members if the cluster is spread, or if
+    /// that node has no log or does not vote in every strong keyspace.
     init(fetchingFrom connection: Connection, sinceUnixMilliseconds since: Int64, _ tool: Tool) throws {
         let session = try ClusterSession(connection)
         let info = try connection.info()
@@ -128,7 +129,8 @@ final class ClusterHistory {
         let progress = Progress(tool, "fetching the history of \(member.name)")
         defer { progress.end() }
         var copy = try newCopy()
-        // A keyspace that is missing from the first listing is newer than the time to restore.
+        // The folders of the first listing. Later attempts fetch only these: a keyspace that was missing from it is
+        // newer than the time to restore.
         var wanted: Set<String>?
         var failureCount = 0
         while true {
@@ -158,7 +160,7 @@ final class ClusterHistory {
 
 /// The data directory of a member, as A2.FILES shows it.
 private struct RemoteDirectory {
-    /// `contents` is a length, unless the listing has brought the file itself.
+    /// A file of the listing. `contents` is the file's length as an integer, or its bytes if the listing included them.
     typealias File = (path: String, contents: ReplyValue)
 
     let member: ClusterSession.Member

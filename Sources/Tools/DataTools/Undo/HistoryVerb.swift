@@ -78,7 +78,8 @@ public enum HistoryVerb {
         return try ClusterHistory(fetchingFrom: connection, sinceUnixMilliseconds: since, tool)
     }
 
-    /// In order of time. Each holder has logged the same writes, and a snapshot or a move repeats their result.
+    /// The versions in order of time, without duplicates. These occur because each holder has logged the same writes,
+    /// and a snapshot or a move repeats their result.
     private static func distinct(_ versions: [KeyVersion]) -> [KeyVersion] {
         var stamps: Set<Stamp> = []
         var result: [KeyVersion] = []
@@ -92,7 +93,8 @@ public enum HistoryVerb {
         return result
     }
 
-    /// Returns whether the node has held the key's partition from the start to the end.
+    /// Replays the key's partition from one node's archive, and calls `show` with each version of the key. Returns
+    /// whether the node held that partition both at the start and at the end.
     private static func replay(
         _ archive: LogArchive, key: DatabaseKey, from: Int64, tool: Tool, show: @escaping (KeyVersion) -> Void
     ) throws -> Bool {
@@ -156,7 +158,8 @@ private struct KeyVersion {
     /// Nil for changes from a snapshot or a repair.
     var stamp: Stamp?
     let events: [String]
-    /// The records of a collection's elements, and that of a value which has lost to a later one.
+    /// The frame's changes to the elements of a collection or, for a string, a written value that has lost to a later
+    /// one.
     var changes: [(cell: DatabaseKey, delta: Delta)] = []
     let look: KeyLook?
 

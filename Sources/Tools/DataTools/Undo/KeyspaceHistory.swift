@@ -19,7 +19,7 @@ struct KeyspaceHistory {
         /// The directory of a node that may be running.
         case live
         case copy
-        /// The entries count whether or not their commit is recorded.
+        /// An unpacked backup. All entries of its log are replayed, whether or not their commit is recorded.
         case backup
     }
 
@@ -54,7 +54,8 @@ struct KeyspaceHistory {
 
     var last: LogPosition { folder.last }
 
-    /// Orders the copies of one keyspace. The commit alone would not, because a recovery may continue a shorter log.
+    /// How far this copy has advanced, for ordering the copies of one keyspace. The commit index alone would not do,
+    /// because a recovery may continue a shorter log.
     func progress() throws -> (timeMilliseconds: Int64, commit: Int) {
         var time: Int64?
         folder.forEachEntry { payload, _ in time = payload.withView { try? KeyspaceEntry($0).timeMilliseconds } ?? time
@@ -129,7 +130,8 @@ struct KeyspaceHistory {
         if let failure { throw corruption(failure) }
     }
 
-    /// The Unix times between its adoption and its release; nil if the history has no conversion.
+    /// The Unix milliseconds during which the keyspace held its keys, from its adoption to its release; nil if the
+    /// history has no conversion.
     var periodWithKeys: Range<Int64>? {
         var isConverted = definition.adoption != nil
         var start: Int64?
@@ -175,7 +177,8 @@ struct KeyspaceHistory {
         return try history.state(at: UndoMoment(end: PastEnd(unixMilliseconds: time)), through: last) { _ in }
     }
 
-    /// The exported state at the moment; nil if the history begins later. `leftOut` receives the later frames.
+    /// The exported state at `moment`, or after the frame with the stamp `last` if that is given; nil if the history
+    /// begins later. `leftOut` receives the later frames.
     func state(at moment: UndoMoment, through last: Stamp? = nil, leftOut: (Frame) -> Void) throws -> [UInt8]? {
         let context = UnsafeMutablePointer<ExecutionContext>.allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: SeededRandom(seed: 1)))

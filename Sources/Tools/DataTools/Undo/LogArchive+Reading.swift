@@ -20,7 +20,8 @@ extension LogArchive {
         return "\(path) reaches back to \(TimeText.utc(reach, now: SystemClock.wallMilliseconds))"
     }
 
-    /// The end of the last batch before the cut, and the lead of the clock that dated it. Nil if there is none.
+    /// The log position after the last batch that is dated before the backup's `cut`, and the lead of the clock that
+    /// dated it. Nil if there is no such batch.
     func lastBatch(before cut: ClusterHistory.BackupCut) throws -> (end: UInt64, clockLeadMilliseconds: Int64)? {
         var last: (end: UInt64, clockLeadMilliseconds: Int64)?
         for index in segments.indices.reversed() where last == nil {
@@ -32,7 +33,8 @@ extension LogArchive {
         return last
     }
 
-    /// The first start whose snapshot is intact in these partitions; nil if there are no starts.
+    /// The first of `starts` whose snapshot is intact in these partitions; nil if `starts` is empty. Warns about each
+    /// damaged one, and throws if all are damaged.
     static func firstWhole(
         of starts: [Start], in range: Range<Int>, _ tool: Tool
     ) throws(StorageError) -> (start: Start, snapshot: SnapshotReader?)? {

@@ -22,7 +22,7 @@ final class LogSpool {
 
     private static var chunkBytes: Int { workLimit(256 << 10, small: 4 << 10) }
 
-    /// /tmp is no default, because it is often in memory.
+    /// Creates the file in TMPDIR or /var/tmp; not in /tmp, which is often in memory.
     init(partitionsPerShare: Int) throws(StorageError) {
         self.partitionsPerShare = partitionsPerShare
         shares = stride(from: 0, to: Slots.partitionCount, by: partitionsPerShare).map { _ in Share() }

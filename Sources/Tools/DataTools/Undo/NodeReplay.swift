@@ -28,7 +28,8 @@ final class NodeReplay {
     /// The log up to this position is replayed whatever its timestamps say.
     private let floorPosition: UInt64
     private var share: Share?
-    /// Nil if there is one share, or no room for the file. Each share then reads the whole log.
+    /// The log sorted by share in a temporary file. Nil if there is one share, or no room for the file; each share then
+    /// reads the whole log.
     private lazy var spool = partitionsPerShare < keys.partitions.count ? try? makeSpool() : nil
 
     /// Nil if the log begins after `end`. `shareBytes` is the amount of snapshot and log replayed at a time.
@@ -81,7 +82,8 @@ final class NodeReplay {
         _ progress: Progress, _ body: (_ kind: Int, ByteView, _ unixMilliseconds: Int64) throws -> Void
     ) throws {
         try source.archive.forEachBatch(from: start.walk.lowerBound) { batch in
-            // The rest of a backup is later than its cut, also if the clock was set back then.
+            // Batches up to `floorPosition` are dated so that they are always replayed. In a backup, all later ones are
+            // dated as after the time to restore, even if the clock was set back.
             let time =
                 batch.end <= floorPosition ? .min : source.cut == nil ? batch.unixMilliseconds : end.unixMilliseconds
             for entry in batch.entries { try body(entry.kind, entry.content, time) }

@@ -109,7 +109,8 @@ final class PastSnapshot: SnapshotSource {
         return holders
     }
 
-    /// The copy of one of the `holders`. Call before anything else reads the partition, which joins the copies.
+    /// The partition's state on one of the nodes that `holders(of:)` returns. Call it before any other read of the
+    /// partition, because such a read merges the nodes' copies.
     func state(_ partition: Int, ofHolder holder: Int) throws(ToolFailure) -> [UInt8] {
         try replays[holder].share(of: partition).node.state(partition)
     }
@@ -173,8 +174,8 @@ final class PastSnapshot: SnapshotSource {
     }
 }
 
-/// The keys of a partition that clients rewrote after they were lost. If such a key is missing now, it was deleted or
-/// expired. That counts as a newer write, although the node has no trace of it.
+/// The keys of a partition that clients rewrote after they were lost. If such a key is missing now, it was deleted
+/// again or expired. An undo treats that as a newer write, although the node has no trace of it.
 struct LaterWrites {
     private struct Database {
         var flush: Stamp?

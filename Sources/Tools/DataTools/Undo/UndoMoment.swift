@@ -12,9 +12,10 @@ import A2ToolSupport
 
 struct UndoMoment {
     let end: PastEnd
-    /// The event at that point, if it was found in the log.
+    /// A description of the event at that point, such as "a flush"; nil unless it was found in the log.
     private(set) var event: String?
-    /// The flushed databases. Keys missing from others were removed for other reasons.
+    /// The databases that the flush emptied; nil if the point is no flush. Keys missing from other databases were
+    /// removed for other reasons.
     private(set) var databases: Set<Int>?
     /// By strong keyspace, the first excluded frame, which overrides the time.
     private(set) var strongFrames: [KeyspaceID: Stamp] = [:]
@@ -31,7 +32,7 @@ struct UndoMoment {
 
     enum Request {
         case time(unixMilliseconds: Int64)
-        /// 1 is the last.
+        /// The flush with this number, counted backwards: 1 is the latest.
         case flush(number: Int)
         case write(Stamp, partition: Int)
 
@@ -146,7 +147,8 @@ struct UndoMoment {
         return flush
     }
 
-    /// The last first. There are fewer if the log holds no more.
+    /// The moments just before the latest flushes, the latest first. Returns at least `number`, unless the log holds
+    /// fewer.
     static func flushes(
         atLeast number: Int, in archives: [LogArchive], _ histories: [KeyspaceHistory], _ tool: Tool
     ) throws -> [UndoMoment] {
@@ -190,14 +192,14 @@ private struct Flush {
         let unixMilliseconds: Int64
     }
 
-    /// Nil if it has removed only strong keys.
+    /// The flush's frame in the highest partition so far; nil if it has removed only strong keys.
     var last: Part?
     var strongFrames: [KeyspaceID: Stamp] = [:]
     var unixMilliseconds = Int64.max
     var frames: [Int: Stamp] = [:]
     var databases: Set<Int> = []
 
-    /// In order of time.
+    /// The flushes in the logs of the strong keyspaces, in order of time.
     static func strongParts(in histories: [KeyspaceHistory]) throws -> [StrongPart] {
         var parts: [StrongPart] = []
         for history in histories {
@@ -216,7 +218,8 @@ private struct Flush {
         return parts.sorted { $0.unixMilliseconds < $1.unixMilliseconds }
     }
 
-    /// The logs do not say which strong flushes belong to one command, so each joins the nearest flush in time.
+    /// Groups the parts into flushes, the latest first. The logs do not say which strong flushes belong to one command,
+    /// so each joins the nearest flush in time.
     static func lastFirst(of parts: [Part], _ strongParts: [StrongPart], isSpread: Bool) -> [Flush] {
         var flushes = lastFirst(of: parts, isSpread: isSpread)
         for part in strongParts.reversed() {

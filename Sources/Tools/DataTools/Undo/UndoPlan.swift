@@ -39,7 +39,7 @@ struct UndoPlan {
 
     let past: PastSnapshot
     let overwrites: Bool
-    /// By verdict. A dictionary would be hashed twice for every key.
+    /// The tallies, indexed by the verdict's raw value. A dictionary would be hashed twice for every key.
     private var counts = Verdict.allCases.map { _ in Tally() }
     private(set) var highestDatabase = 0
     /// The estimated memory needed to restore the missing keys.
@@ -98,7 +98,8 @@ struct UndoPlan {
                 if key.showsSame(as: present) { return note(.same, key) }
                 return decide(.writtenSince, key, partition, present: present)
             }
-            // A different cluster never received the later writes.
+            // Later writes are considered only if the target is the cluster whose history is read; a different cluster
+            // never received them.
             let isRemovedAnew = later.compactMap { $0.renewal(of: key) }.min().map {
                 target.cluster == past.archive.identity.clusterName && fetched?.versions.covers($0) == true
             }
@@ -155,7 +156,8 @@ struct UndoPlan {
         counts[index].examples.append(example)
     }
 
-    /// Stops if the node rejects writes. A quota that must wait for a member does not delay other keys.
+    /// Writes the planned keys. Stops if the node rejects writes. A quota that must wait for a member does not delay
+    /// other keys.
     func carryOut(_ writer: NodeWriter, _ progress: Progress) throws(ToolFailure) {
         for partition in past.keys.partitions where !writes[partition].isEmpty {
             let now = SystemClock.wallMilliseconds
@@ -172,7 +174,7 @@ struct UndoPlan {
 extension VisibleKey {
     fileprivate var brief: String { value.brief + LogText.until(deadline) }
 
-    /// Without the fields that have expired; nil where nothing is left.
+    /// This key without the fields that have expired at `now`; nil if the whole key has expired or nothing is left.
     fileprivate func living(at now: Int64) -> VisibleKey? {
         if let deadline, deadline <= now { return nil }
         guard !fieldDeadlines.isEmpty, case .collection(let type, let parts) = value else { return self }

@@ -190,7 +190,8 @@ public enum UndoVerb {
         return nil
     }
 
-    /// Uses new stamps, or the old cluster would replicate the mistake again.
+    /// Writes the past state into a new data directory. The keys get new stamps, or else the old cluster would
+    /// replicate the mistake to it again.
     private static func makeDirectory(_ path: String, of past: PastSnapshot, _ tool: Tool) throws -> Int32 {
         let strong = try SeparatedSnapshot(past, converted: past.strong.keys.hiding)
         let rest: any SnapshotSource = strong ?? past
@@ -240,7 +241,8 @@ public enum UndoVerb {
         return isComplete ? ExitStatus.success : ExitStatus.negative
     }
 
-    /// A flush removes the search indexes with the keys. An undo of some keys leaves the indexes as they are.
+    /// Recreates the missing search indexes, which a flush removes with the keys. An undo that selects only some keys
+    /// leaves the indexes as they are.
     private static func restoreRecords(of past: PastSnapshot, _ target: UndoTarget, _ report: inout UndoReport) throws {
         let records = SystemDefinition.carried(by: .undo).filter {
             $0.row.moduleDatabase.map(past.keys.databases.contains) ?? true
@@ -260,8 +262,9 @@ public enum UndoVerb {
         if past.moment.databases != nil, past.archive.isSpread, let place = records.firstIndex(of: .indexes),
             former[place].isEmpty
         {
-            // Every home removes the indexes, possibly before the flush has reached their partition. A home without
-            // keys can even do so before any frame of the flush, and the log cannot tell that from FT.DROPINDEX.
+            // In a spread cluster, every node that is a home removes the indexes, possibly before the flush has reached
+            // the partition that stores them. A home without keys can even do so before any frame of the flush, and the
+            // log cannot tell that from FT.DROPINDEX.
             let start = past.moment.end.unixMilliseconds
             former = try entries(before: start)
             if former[place].isEmpty, let earlier = try? entries(before: start - 1000) {

@@ -63,7 +63,7 @@ enum CompletedValue: Equatable {
 struct CompletedFlag {
     let name: String
     let letter: Character?
-    /// Nil for a switch.
+    /// The completions for the flag's value; nil for a flag that takes no value.
     let value: CompletedValue?
     let placeholder: String
     /// A yes-or-no option, whose value may be omitted.
@@ -105,7 +105,7 @@ struct CompletedCommand {
     let name: String
     let summary: String
     let flags: [CompletedFlag]
-    /// Nil for a command without operands.
+    /// The completions for the operands; nil for a command without operands.
     let operand: CompletedValue?
     let stopsAtOperand: Bool
     let verbs: [CompletedCommand]

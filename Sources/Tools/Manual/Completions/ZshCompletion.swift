@@ -59,7 +59,7 @@ enum ZshCompletion {
         return text + "        esac\n"
     }
 
-    /// A subcommand, then its verb.
+    /// The completion code for `a2 help`, which takes a subcommand and then its verb.
     private static func help(_ command: CompletedCommand, _ commands: [CompletedCommand]) -> String {
         var text = "        if (( CURRENT == 3 )); then\n            case $words[2] in\n"
         for topic in commands where !topic.verbs.isEmpty {
@@ -105,7 +105,7 @@ enum ZshCompletion {
         "{compadd -- $(a2 completions nodes) \(quoted(words.joined(separator: " ")))}"
     }
 
-    /// For single quotes inside `_arguments` specifications.
+    /// Escapes a text for use between single quotes in an `_arguments` specification.
     private static func quoted(_ text: String) -> String {
         var result = ""
         for character in text {

@@ -7,7 +7,7 @@ public enum HelmChart {
     private struct Value {
         /// A name, or a group and a name with a dot between them.
         let path: String
-        /// In YAML.
+        /// The default value, in YAML.
         let standard: String
         let schema: JSONValue
         let meaning: String
@@ -109,7 +109,8 @@ public enum HelmChart {
             meaning: "The peer addresses of nodes in another region."),
     ]
 
-    /// Without the options that the chart sets itself.
+    /// The JSON schema of the server options that a user may set. It excludes those that the chart sets itself,
+    /// secrets, and options of a single node.
     private static var optionsSchema: JSONValue {
         let own: [Option] = [
             .threads, .maxmemory, .tierDir, .tierSize, .copies, .httpCommands, .peerAdmission, .backupTo,

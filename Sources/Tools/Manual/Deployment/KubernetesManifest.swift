@@ -7,7 +7,8 @@ import A2Kubernetes
 struct KubernetesManifest {
     private let domain: String?
     private let ids: [Int]
-    /// By the text between the braces. The variables are those of variables.yaml.
+    /// The value of each template expression, keyed by the text between its braces. The variables are those of
+    /// variables.yaml.
     private let expressions: [String: String]
 
     init(region: String, ids: [Int], domain: String?, peerIDs: [Int]) {

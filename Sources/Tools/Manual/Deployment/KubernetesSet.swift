@@ -4,7 +4,7 @@ import A2Options
 public struct KubernetesSet {
     private let regions: [String]
     private let place: Int
-    /// Under which every node of every region has a DNS name. Nil if there is one region.
+    /// The domain under which every node of every region has a DNS name. Nil if there is one region.
     private let domain: String?
 
     public init(region: String?, regions given: [String], domain: String?) throws(UsageError) {
@@ -36,7 +36,8 @@ public struct KubernetesSet {
 
     private var region: String { regions[place] }
 
-    /// A pod's ordinal is its node id, so each region has ten of its own.
+    /// The ordinals of a region's three pods. A pod's ordinal is its node id, so each region has a block of ten to
+    /// itself.
     private static func ordinals(ofRegion place: Int) -> [Int] { (1...3).map { 10 * place + $0 } }
 
     private var instructions: String {

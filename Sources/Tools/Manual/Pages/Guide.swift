@@ -58,7 +58,8 @@ public struct Guide: Sendable {
         return text + "\n"
     }
 
-    /// Only sessions are indented by four spaces, by which the test that runs them finds them.
+    /// Renders a block for the terminal. Only sessions are indented by four spaces, because the test that runs them
+    /// finds them by that indentation.
     private static func help(for block: MarkdownBlock) -> String {
         switch block {
         case .heading(let title): title.uppercased()

@@ -66,7 +66,7 @@ public enum Help {
     /// The output of `a2 help WORDS`.
     public static func text(forWords words: [String]) throws(UsageError) -> String {
         guard let name = words.first else { return overview }
-        // A subcommand that shares its name with a guide still has --help.
+        // A guide takes precedence over a subcommand of the same name, whose help remains available with --help.
         if words.count == 1, let guide = Guide.named(name) ?? Guide.references.first(where: { $0.topic == name }) {
             return guide.help
         }

@@ -22,7 +22,7 @@ enum ToolPages {
         return text + notes(of: tool)
     }
 
-    /// ENVIRONMENT to SEE ALSO, in the order mdoc wants.
+    /// The sections from ENVIRONMENT to SEE ALSO, in the order that mdoc requires.
     static func notes(of tool: Subcommand, statuses: [Int32]? = nil, between: String = "") -> String {
         let manuals = [tool.manual] + tool.visibleVerbs.map(\.manual)
         var text = ""

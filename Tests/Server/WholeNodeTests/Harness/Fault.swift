@@ -11,7 +11,7 @@ enum Fault: CaseIterable, Sendable {
     /// The power fails just after the reply to A2.LEAVE.
     case interruptedLeave
     case kill, pause, isolation
-    /// The power of one machine fails, or that of all.
+    /// The power fails on one machine (`powerLoss`), or on all of them (`blackout`).
     case powerLoss, blackout
     /// A machine is lost with its disk, and its node is expelled.
     case expel
@@ -25,14 +25,14 @@ enum Fault: CaseIterable, Sendable {
     case damagedFile
     /// See `SimulatedCluster+Poison`.
     case poison
-    /// The network has two sides. If they overlap, one node reaches both.
+    /// The network splits into two sides. With `overlappingSplit`, one node still reaches both.
     case split, overlappingSplit
-    /// A region is cut off, or all its machines lose their power.
+    /// A region is cut off (`regionIsolation`), or all its machines lose power (`regionLoss`).
     case regionIsolation, regionLoss
     case brokenLink, resetConnections, slowLink, lossyLink, narrowLink
     /// A fifth of all packets to and from the node are lost.
     case lossyNode
-    /// Single connections stall, so that what they carry is overtaken by all else.
+    /// Single connections stall, so that the messages on the other connections overtake theirs.
     case lateMessages
     /// The node's connections break, and no peer can open a new one to it.
     case undialable
@@ -45,7 +45,7 @@ enum Fault: CaseIterable, Sendable {
     case memoryPressure
     /// Buffers take the reserve too, so that the node refuses writes and the data of its peers.
     case fullProcess
-    /// A clock is wrong by seconds, a day ahead, or an hour behind.
+    /// A clock is wrong by seconds (`clockStep`), a day ahead (`clockLeap`), or an hour behind (`clockBehind`).
     case clockStep, clockLeap, clockBehind
     /// See `SimulatedCluster+Operations`.
     case flush, undo, setting, rotation, upgrade
@@ -197,7 +197,8 @@ extension SimulatedCluster {
 
     private func strike(_ node: SimulatedNode, _ process: SimProcess, with fault: Fault, milliseconds: Int) {
         switch fault {
-        // Another incident may be working on the node, so it must never find the process missing.
+        // The node is started again at once, because another incident may be working on it and must not find its
+        // process missing.
         case .kill where node.isMember && !node.isAskedToStop, .powerLoss where node.isMember && !node.isAskedToStop:
             guard process.state == .running else { return }
             disturbing(.crash, [node]) {
@@ -222,7 +223,8 @@ extension SimulatedCluster {
 
     private func neighbourCount(_ node: SimulatedNode) -> Int { members.count { $0.region == node.region } }
 
-    /// The region keeps its number of copies without the node, and a keyspace its three voters.
+    /// Whether the node can go: without it, its region still has enough nodes for all copies, and the cluster has three
+    /// members if it has strong keys, or else one.
     private func isDispensable(_ node: SimulatedNode) -> Bool {
         neighbourCount(node) > (layout.copies ?? 1) && members.count > (layout.hasKeyspace || hasConversions ? 3 : 1)
     }
@@ -276,7 +278,7 @@ extension SimulatedCluster {
         guarantees.losses.append(Loss(node: node.id, excuse: .unsyncedWrites, period: start...nowMilliseconds))
     }
 
-    /// The node syncs nothing while `body` runs.
+    /// Runs `body`, which must keep the node from syncing, and records that period in `node.stalls`.
     func stalling(_ node: SimulatedNode, _ body: () -> Void) {
         let index = node.stalls.count
         let start = nowMilliseconds
@@ -293,7 +295,8 @@ extension SimulatedCluster {
         }
     }
 
-    /// Anti-entropy repairs a divergence, which would hide it.
+    /// Checks that the node has counted no diverged keys and no unexpected forks. Comparing data would miss a
+    /// divergence that anti-entropy has repaired.
     func checkCounters(of node: SimulatedNode) {
         let info = info(node, "everything")
         expect(info["a2_keys_diverged"] == "0", "node \(node.id) reports a2_keys_diverged")
@@ -383,7 +386,8 @@ extension SimulatedCluster {
         }
     }
 
-    /// Beside a dead member the spare replica ids last for seven lost disks, and one fault loses up to three.
+    /// Whether the cluster can lose another disk. That needs a second copy of the data, a quorum for the keyspace, and
+    /// spare replica ids: beside a dead member these last for seven lost disks, and one fault loses up to three.
     var survivesDiskLoss: Bool {
         layout.copies != 1 && members.count > (layout.hasKeyspace ? 2 : 1) && (!layout.hasKeyspace || lostNodes.isEmpty)
             && disksLostBesideDeadMember + 3 <= 7

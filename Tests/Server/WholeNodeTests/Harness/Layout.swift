@@ -22,7 +22,7 @@ struct Layout: Sendable {
     /// The memory-limit of the nodes. Their resident size is what they have allocated, and none may pass the limit.
     var memoryLimitMegabytes: Int?
     var options: [String] = []
-    /// This node has no clients, and so no writes of its own.
+    /// The id of a node that gets no clients, and so has no writes of its own; nil if all nodes get clients.
     var standbyNode: Int?
     /// Between the nodes of one region, in each direction.
     var delayMicroseconds = 100

@@ -13,7 +13,7 @@ private struct Dice {
 
     mutating func chance(percent: Int) -> Bool { random.below(100) < percent }
 
-    /// Never empty.
+    /// Keeps each choice with the probability `percent`. If none is kept, returns one at random.
     mutating func subset<Choice>(of choices: [Choice], percent: Int) -> [Choice] {
         let chosen = choices.filter { _ in chance(percent: percent) }
         return chosen.isEmpty ? [pick(choices)] : chosen
@@ -53,7 +53,7 @@ extension Scenario {
 
     private var keepsCRDTKeys: Bool { layout.evictionPolicy?.hasPrefix("allkeys") != true }
 
-    /// Some faults do nothing new in most layouts.
+    /// Changes the layout so that the drawn faults have an effect. In most layouts, some of them would do nothing new.
     private mutating func fitLayoutToFaults(_ dice: inout Dice) {
         if has(.regionLoss) || has(.regionIsolation), layout.regions.count == 1 {
             layout.regions += dice.pick([[1], [2], [1, 1]])
@@ -103,7 +103,7 @@ extension Scenario {
         let overlapping = dice.subset(of: Fault.transient, percent: 25)
         let strikePercent = dice.pick([0, 40, 90])
         let ids = Array(1...layout.regions.reduce(0, +))
-        // Some faults do their harm only at the next one of the same node.
+        // Incidents prefer one node, because some faults do harm only when the same node has its next fault.
         let favorite = dice.pick(ids)
         func incident(_ fault: Fault) -> Incident {
             let id = dice.chance(percent: 40) ? favorite : dice.pick(ids)
@@ -136,7 +136,8 @@ extension Scenario {
         }
     }
 
-    /// A quorum of two copies needs both.
+    /// Whether the layout tolerates a member that stays dead. The consistency `quorum` needs three copies for that,
+    /// because a quorum of two copies needs both.
     private var mayLoseMember: Bool {
         layout.copies != 1 && layout.regions != [1] && layout.regions.reduce(0, +) < 5
             && (layout.consistency != "quorum" || (layout.copies ?? layout.regions[0] + 1) >= 3)
@@ -170,7 +171,7 @@ extension Scenario {
             [.bulk] + services.flatMap { [.sessions($0), .queue($0), .accounts($0), .accounts($0)] }
         if layout.hasKeyspace { choices += [.linearizable, .watch] + (nodeCount > 2 ? [.leases] : []) }
         if keepsCRDTKeys { choices += [.mixed, .quotas, .counters, .visibility] }
-        // Some of its keys have a TTL.
+        // Some keys of the ledger workload have a TTL, so any eviction policy could remove them.
         if layout.evictionPolicy == nil { choices.append(.ledger) }
         if keepsCRDTKeys, layout.copies == 3, layout.fsync == "always" { choices.append(.quorum) }
         if keepsCRDTKeys, !has(.lose), layout.fsync == "always" { choices.append(.migration) }
@@ -189,7 +190,7 @@ extension Scenario {
 
     // MARK: Coverage
 
-    /// The names by which a soak reports what it has not combined.
+    /// The names of this scenario's features. A soak reports the pairs of features that none of its runs has combined.
     var features: [String] {
         let traits = [
             "regions": layout.regions.count > 1, "spread data": layout.copies != nil, "keyspace": layout.hasKeyspace,
@@ -230,7 +231,8 @@ extension Scenario {
         }
     }
 
-    /// Removes parts for as long as the rest fails. Any change gives another schedule, so each gets several seeds.
+    /// Removes parts of the scenario for as long as the rest still fails, and returns the result with its failing seed.
+    /// Any change gives another schedule, so each reduction is tried with three seeds.
     func shrunk(seed: UInt64, fails: (Scenario, _ seed: UInt64) -> Bool) -> (scenario: Scenario, seed: UInt64) {
         var best = (scenario: self, seed: seed)
         var hasShrunk = true

@@ -84,10 +84,12 @@ extension ClientWorkload {
 }
 
 extension SimulatedCluster {
-    /// The keys of the workloads take a small part of this, except for the accounts, which grow with every write.
+    /// The most memory that a node may use. The workloads' keys take a small part of it. The accounts grow with every
+    /// write, so each of their cells adds `accountCellBytesMax`.
     private static let memoryBytesMax: Int64 = 8 << 20
     private static let accountCellBytesMax = 256
-    /// With small limits, ordinary turns stay below 17,000. A flush that is merged in one turn takes 50,000.
+    /// The most visits (see `countVisit`) that the peer thread may make in one turn. With small limits, ordinary turns
+    /// stay below 17,000, while a flush that is merged in one turn takes 50,000.
     private static let peerTurnVisitsMax = 30_000
 
     private func workload(_ clients: Scenario.Clients) -> any ClientWorkload {
@@ -165,13 +167,14 @@ extension SimulatedCluster {
         let limit = Self.memoryBytesMax + Int64(Self.accountCellBytesMax * accountCellCount)
         expect(bytes < limit, "node \(node.id) uses \(bytes) bytes")
         let visits = node.process?.visitsInLongestTurn(ofThread: "a2-peers") ?? 0
-        // Links between regions are compressed, so their bytes do not tell how much work they bring.
+        // Several regions are exempt: the links between them are compressed, so their bytes do not show how much work
+        // they bring.
         expect(
             !layout.hasSmallLimits || layout.regions.count > 1 || visits < Self.peerTurnVisitsMax + accountCellCount,
             "the peer thread of node \(node.id) has made \(visits) visits in one turn, without serving its links")
     }
 
-    /// Without clients, no thread spins.
+    /// Checks that no thread spins while there are no clients.
     private func checkIdleness() {
         let before = members.map { $0.process?.wakeUps ?? [] }
         pass(milliseconds: 500)
@@ -183,7 +186,8 @@ extension SimulatedCluster {
     }
 }
 
-/// Runs `body` on a cluster with all its rules, where no check may fail.
+/// Runs `body` on a simulated cluster without mutations, once for each seed, and records an issue for each run that
+/// fails.
 func simulate(
     _ layout: Layout, sourceLocation: SourceLocation = #_sourceLocation, _ body: @escaping (SimulatedCluster) -> Void
 ) {

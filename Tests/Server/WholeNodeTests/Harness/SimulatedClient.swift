@@ -4,7 +4,7 @@ import A2RESPClient
 import A2Simulator
 
 final class SimulatedClient {
-    /// Runs on each new connection.
+    /// The commands that are sent first on each new connection.
     var setup: [[String]] = []
     var usesRESP3 = false
     private let endpoint: Endpoint

@@ -30,7 +30,8 @@ extension SimDisk {
 }
 
 extension SimulatedCluster {
-    /// The stop is orderly, so the peers have all the node's writes, and none may be lost.
+    /// Stops the node, damages one of its files, and recovers it. The stop is orderly, so the peers have all the node's
+    /// writes, and none may be lost.
     func damageFile(of node: SimulatedNode) {
         guard survivesDiskLoss else { return }
         awaitPlacement()

@@ -26,7 +26,8 @@ extension SimulatedCluster {
         }
     }
 
-    /// The node's machine has stopped, and the writes of the last moments may be on no other.
+    /// Tells the judge that the node's disk is gone. This excuses the loss of the node's most recent writes, which may
+    /// not have reached a peer.
     func noteLoss(ofDiskOf node: SimulatedNode) {
         let period = nowMilliseconds - Guarantees.replicationMillisecondsMax...nowMilliseconds
         guarantees.losses.append(Loss(node: node.id, excuse: .unsentWrites, period: period))
@@ -46,7 +47,8 @@ extension SimulatedCluster {
 
     // MARK: Placement
 
-    /// `body` changes the members or their weights, and ends when the partitions have moved.
+    /// Runs `body`, which must change the members or their weights and return once the partitions have moved. Meanwhile
+    /// the judge assumes that any member may hold any partition or vote.
     func changingPlacement(_ body: () -> Void) {
         placementChangeCount += 1
         notePlacement(held: [:], voters: nil)
@@ -57,7 +59,8 @@ extension SimulatedCluster {
 
     func readPlacement() {
         var held: [Int: PartitionSet] = [:]
-        // With `replace-after`, every longer fault moves partitions and votes. So does each switch of a migration.
+        // `held` stays empty, which means unknown, once a member is lost: with `replace-after`, every longer fault
+        // moves partitions and votes. So does each switch of a migration of spread data.
         for node in members where lostNodes.isEmpty && !(hasMigration && layout.copies != nil) {
             held[node.id] = PartitionSet(phaseLetters: info(node, "placement")["a2_partition_phases"])
         }
@@ -68,7 +71,8 @@ extension SimulatedCluster {
         notePlacement(held: placementChangeCount == 0 ? held : [:], voters: placementChangeCount == 0 ? voters : nil)
     }
 
-    /// An owner moves votes of its own accord, to the nodes that have the fewest.
+    /// Updates the judge's set of voters if the log line announces a new one. An owner moves votes of its own accord,
+    /// to the nodes that have the fewest.
     func followVoters(inLogLine line: String) {
         guard let keyspaceID, let words = line.firstRange(of: "\(keyspaceID): the voters are now the nodes"),
             let held = guarantees.placements.last?.held
@@ -98,7 +102,8 @@ extension SimulatedCluster {
         tally.longestWaitMilliseconds = max(tally.longestWaitMilliseconds, nowMilliseconds - start)
     }
 
-    /// The judge fails the run at any error after the recovery, so this only waits until each client has been heard.
+    /// Waits until each judged client of a member has had one more success. The judge itself fails the run at any error
+    /// after the recovery.
     func awaitSuccessOfEachClient() {
         let start = nowMilliseconds
         awaitInQuietEnd {

@@ -18,7 +18,7 @@ extension SimulatedCluster {
         clone.machine.disk = node.machine.disk.volumeSnapshot(seed: newSeed())
         clone.machine.environment = node.machine.environment
         clone.machine.hasSmallLimits = node.machine.hasSmallLimits
-        // `BackupTests` has two machines that share a store.
+        // The clone gets a backup store of its own. `BackupTests` covers two machines that share one.
         clone.machine.store = SimStore()
         for other in nodes {
             let delay = network.path(from: node.id, to: other.id).delayMicroseconds
@@ -87,7 +87,8 @@ extension SimulatedCluster {
 
     // MARK: Replacements
 
-    /// Loading takes seconds, as it does with real amounts of data.
+    /// Runs `body` while the node's links may be slow, so that loading takes seconds, as it does with real amounts of
+    /// data.
     private func withSlowLinks(of node: SimulatedNode, _ body: () -> Void) {
         guarantees.hasReplacedInHurry = true
         let microseconds = pick([0, 50_000, 200_000])

@@ -46,7 +46,8 @@ extension SimulatedCluster {
             let start = nowMilliseconds
             let error = client(node.id).call("A2.KEYSPACE OWNER s \(node.id)").errorText
             if let error {
-                // While votes may move, the placement lists every member.
+                // The node is known to be a voter only while no votes move, because the placement lists every member
+                // meanwhile. The refusal of any other node is no failure.
                 let isVoter =
                     guarantees.placements.last.map { $0.voters.count == $0.voterCount && $0.voters.contains(node.id) }
                     ?? false
@@ -146,7 +147,8 @@ extension SimulatedCluster {
         }
     }
 
-    /// The former secret stays valid for a day, so a later rotation is refused, and new machines can join.
+    /// Rotates the peer secret, if the layout has one. The former secret stays valid for a day, so new machines can
+    /// still join with it, and the refusal of a second rotation is no failure.
     func rotateSecret(at node: SimulatedNode) {
         guard layout.hasSecret else { return }
         attempt(at: node) { [self] node in

@@ -66,7 +66,8 @@ extension SimulatedCluster {
         }
     }
 
-    /// Runs `cause`, and returns when all nodes have been ready for a while, and have made their repairs.
+    /// Runs `cause`, and restarts each node that exits, with the option that its log recommends if it gives one.
+    /// Returns when all nodes have been ready for long enough to have made their repairs.
     func followingRemedies(_ cause: () -> Void) {
         var remedies: Set<String> = []
         var cured: Set<Int> = []
@@ -96,7 +97,8 @@ extension SimulatedCluster {
                 }
             }
         }
-        // A node that restarts before it has adopted the choice needs the option too.
+        // The other nodes get the remedies as options too, because they may restart before they have adopted the skip
+        // from a peer.
         for node in members where !cured.contains(node.id) { node.options += remedies.sorted() }
         if remedies.isEmpty { poison = nil }
     }
@@ -108,7 +110,8 @@ extension SimulatedCluster {
         return words.count == 4 ? words[2].dropFirst(2) + "=" + words[3] : nil
     }
 
-    /// The option is given only once, since the data directory has to keep the choice.
+    /// Starts the crashed node, with `option` if there is one. The option is used for this start only, to test that the
+    /// data directory keeps the choice; only skip-keyspace stays.
     private func restart(crashed node: SimulatedNode, with option: String?) {
         pass(milliseconds: option == nil ? 100 : pick([100, 2000]))
         let options = node.options

@@ -7,7 +7,7 @@ import A2Simulator
 @testable import A2Storage
 
 extension SimulatedCluster {
-    /// A number of INFO.
+    /// The value of a numeric field of INFO at node `id`; -1 if there is no such field.
     func figure(_ name: String, at id: Int) -> Int64 { info(self[id], "everything").integer(name) ?? -1 }
 
     /// Sends the command once. `expected` is the first words of the reply, or the start of an error.
@@ -26,7 +26,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// A2.LINK on both ends of each link of the node.
+    /// Sets `policy` with A2.LINK on both ends of each link between node `id` and another member.
     func setLinks(of id: Int, _ policy: String) {
         for other in members where other.id != id {
             ask(self[id], "A2.LINK \(other.id) \(policy)")
@@ -34,7 +34,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// Runs `body` while a client sends the commands for 0, 1, 2 and so on.
+    /// Runs `body` while a client of node `id` sends `commands(0)`, `commands(1)` and so on, with a pause between them.
     func writing(
         at id: Int, everyMilliseconds pause: Int = 2, _ commands: @escaping (Int) -> [String], during body: () -> Void
     ) {

@@ -4,7 +4,8 @@ import A2RESPClient
 import A2Simulator
 
 extension SimulatedCluster {
-    /// Lets a fault last. The operator's patience begins at its end, and the clients slow down in the middle of a long one.
+    /// Waits for the duration of a fault. The timeouts of `wait` count only from its end. In the middle of a fault of
+    /// more than 30 seconds, the clients slow down.
     func lasting(milliseconds: Int) {
         repairMilliseconds = max(repairMilliseconds, nowMilliseconds + Int64(milliseconds))
         let edge = (start: Int(Guarantees.takeoverMilliseconds) + 3000, end: 2000)
@@ -163,7 +164,7 @@ extension SimulatedCluster {
         return peakBytes
     }
 
-    /// The memory creeps up, which makes the node wait again and again.
+    /// Raises the node's resident size in two steps to just below its limit, which makes the node wait again and again.
     func pressMemory(of node: SimulatedNode, milliseconds: Int) {
         disturbing(.memoryLimit, [node]) {
             let limitBytes = Int(info(node, "memory").integer("a2_memory_limit") ?? 0)

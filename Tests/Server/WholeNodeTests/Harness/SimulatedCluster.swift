@@ -22,10 +22,10 @@ final class SimulatedNode {
     var isMember = true
     /// The parts of the node that a fault currently affects. No other fault picks these parts.
     var busyParts: Set<Fault.Part> = []
-    /// With a name, the cluster assigns the node id.
+    /// The node's name, if it is started with one. The cluster then assigns its node id.
     var name: String?
     var options: [String] = []
-    /// Without the option peer, a node knows only the members on its disk.
+    /// Whether the node is started with the option `peer`. Without it, the node knows only the members on its disk.
     var hasSeeds = true
     /// When its last process was started.
     var startMilliseconds: Int64 = 0
@@ -33,11 +33,12 @@ final class SimulatedNode {
     var returnMilliseconds: Int64 = 0
     /// The periods in which it was paused, or its disk hung.
     var stalls: [ClosedRange<Int64>] = []
-    /// Parts of the lines that faults allow it to log as errors.
+    /// The errors that faults allow this node to log: a line must contain one of `texts`, and be logged by
+    /// `untilMilliseconds`.
     var allowedErrors: [(texts: [String], untilMilliseconds: Int64)] = []
     /// How often its process has met a clone that has written. It counts each such contact as a fork.
     var forksOfClones: Int64 = 0
-    /// The node whose disk and configuration this machine has got.
+    /// For a clone, the node whose disk and configuration it has copied; nil for other nodes.
     var original: SimulatedNode?
     /// The log lines of all processes that this node has run.
     var log: [String] = []
@@ -68,18 +69,21 @@ final class SimulatedCluster {
     var guarantees: Guarantees
     var tally = Tally()
     var judgedClients: [JudgedClient] = []
-    /// Parts of the lines that a directed story lets all nodes log as errors.
+    /// Any node may log an error that contains one of these texts. Other errors fail the run, unless a fault allows
+    /// them.
     var expectedErrors: [String] = []
     /// Members that are dead for good, and were not expelled.
     var lostNodes: [SimulatedNode] = []
     var disksLostBesideDeadMember = 0
-    /// A tool crashes on the log of a node that has applied the poison, and has not been restarted since.
+    /// Whether tools get the `poison` too. A tool then crashes on the log of a node that has applied it and has not
+    /// been restarted since.
     var poisonsTools = false
-    /// See `followingRemedies`.
+    /// Whether a test restarts the nodes that crash, as `followingRemedies` does. An unrequested exit is then no
+    /// failure.
     var isSupervising = false
-    /// The poison crashes the process of every node.
+    /// The data on which the process of any node crashes; nil for none. Setting it affects the running processes too.
     var poison: Poison? { didSet { for node in nodes { node.process?.poison = poison } } }
-    /// The numbers of the calls of `changingPlacement` and of `calmly` that are under way.
+    /// The number of calls of `changingPlacement` that are under way. `calmCount` is the same for `calmly`.
     var placementChangeCount = 0
     var calmCount = 0
     /// When the faults under way will have ended.
@@ -221,7 +225,8 @@ final class SimulatedCluster {
             let delay = other.region == region ? layout.delayMicroseconds : Self.regionDelayMicroseconds
             for path in paths(node, other) { path.delayMicroseconds = delay }
         }
-        // The memory figures of INFO depend on the block sizes that malloc happens to return.
+        // Replies to clients are left out of the trace, because the memory figures of INFO depend on the block sizes
+        // that malloc happens to return.
         network.path(from: node.id, to: 0).isTraced = false
         nodes.append(node)
         return node
@@ -270,7 +275,7 @@ final class SimulatedCluster {
             do {
                 let flags = try ParsedArguments(.serve, arguments(of: node)).options
                 var launch = try Launch(flags: flags, environment: ["TIER_SPILLS_ALL": "1"])
-                // The parser refuses such values.
+                // These options are set after parsing, because the parser refuses such small values.
                 for option in [Option.backlogBytes, .logSegmentBytes, .snapshotAfterBytes, .peerBufferBytes]
                 where layout.hasSmallLimits {
                     launch.settings.set(option, .integer(128 << 10), from: .flag(option.name))
@@ -337,12 +342,12 @@ final class SimulatedCluster {
         wait { node.process?.state == .running ? "node \(node.id) does not stop" : nil }
     }
 
-    /// Both directions.
+    /// The network paths between the two nodes, in both directions.
     func paths(_ one: SimulatedNode, _ other: SimulatedNode) -> [SimNetwork.Path] {
         [network.path(from: one.id, to: other.id), network.path(from: other.id, to: one.id)]
     }
 
-    /// To and from all other nodes.
+    /// The network paths between `node` and all other nodes, in both directions.
     func paths(_ node: SimulatedNode) -> [SimNetwork.Path] { nodes.filter { $0 !== node }.flatMap { paths(node, $0) } }
 
     func cutting(_ paths: [SimNetwork.Path], _ body: () -> Void) {

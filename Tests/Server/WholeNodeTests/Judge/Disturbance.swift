@@ -8,9 +8,9 @@ enum Service: Sendable {
     case spread, strong
     /// The two consistencies that involve the other holders in the region.
     case quorum, reachable
-    /// `ConversionWorkload` turns them from CRDT keys into strong keys and back.
+    /// Keys that `ConversionWorkload` turns from CRDT keys into strong keys and back.
     case converted
-    /// `MigrationWorkload` moves them from a Redis server and back.
+    /// Keys that `MigrationWorkload` moves from a Redis server and back.
     case migrated
 }
 
@@ -52,7 +52,8 @@ struct Disturbance {
     /// When the node has begun to reject writes. A full disk stops it only once the space of its log is used up.
     var onsetMilliseconds: Int64?
 
-    /// The other nodes may not count on its nodes and links during this time.
+    /// The period in which other nodes cannot rely on the affected nodes and links. It includes the time for recovery,
+    /// except after a shutdown.
     var impairment: ClosedRange<Int64> {
         startMilliseconds...endMilliseconds + (kind == .shutdown ? 0 : Guarantees.recoveryMilliseconds)
     }
@@ -70,7 +71,7 @@ struct Disturbance {
     }
 }
 
-/// The writes that a node may have taken with it.
+/// A period whose acknowledged writes may have been lost with a node's process or disk, and the excuse for that.
 struct Loss {
     let node: Int
     let excuse: Excuse
@@ -84,7 +85,7 @@ struct Placement: Equatable {
     /// The regions of the members, by node. A member that is dead for good is among them.
     var regions: [Int: Int]
     var lostNodes: Set<Int> = []
-    /// By node. While partitions move it is empty, and every member may have any of them.
+    /// The partitions that each node holds. Empty while partitions move, when any member may have any of them.
     var held: [Int: PartitionSet] = [:]
     /// The nodes that may vote in the keyspace "s". While votes move, these are more than `voterCount`.
     var voters: Set<Int> = []

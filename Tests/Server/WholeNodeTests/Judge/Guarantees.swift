@@ -8,13 +8,13 @@ struct Guarantees {
     static let takeoverMilliseconds: Int64 = 15_000
     static let halfFailureMilliseconds: Int64 = 5000
     static let tunnelMilliseconds: Int64 = 3000
-    /// The longest pause between two dials, and a handshake.
+    /// How long a broken link may take to return: the longest pause between two dials, plus a handshake.
     static let redialMilliseconds: Int64 = 6000
     static let recoveryMilliseconds: Int64 = 15_000
     static let remoteCommandMillisecondsMax: Int64 = 20_000
     static let evictionMillisecondsMax: Int64 = 5000
     static let unsyncedMillisecondsMax: Int64 = 2000
-    /// A later reply counts as a failure.
+    /// A reply that takes longer than this counts as a failure.
     static let replyMillisecondsMax: Int64 = 2000
     /// Without a fault, a write has reached every peer after this long.
     static let replicationMillisecondsMax: Int64 = 500
@@ -28,7 +28,8 @@ struct Guarantees {
     var clockErrors: [(node: Int, period: ClosedRange<Int64>, milliseconds: Int64)] = []
     /// The times at which a process started in a cluster of only one or two members.
     var startsWithoutThirdClock: [Int64] = []
-    /// Whether a node was replaced as soon as the replacement of another one was ready.
+    /// Whether a node has loaded its data in a hurried replacement or leave, in which the operator takes each step as
+    /// soon as a2 allows it.
     var hasReplacedInHurry = false
     /// Whether a node was expelled without the operator's confirmation that it had stopped.
     var hasExpelledInDoubt = false
@@ -122,7 +123,8 @@ struct Guarantees {
         let end = disturbance.endMilliseconds
         let now = time.upperBound
         let isBridged = disturbance.kind == .cutLinks && places.allSatisfy { $0.bridges(disturbance) }
-        // The links of a node that cannot be dialled are replaced too, once it can.
+        // Links that went through a tunnel are replaced by direct ones when the fault ends. That includes the links of
+        // a node that could not be dialled.
         let isReplaced = isBridged || disturbance.kind == .halfFailure && !disturbance.links.isEmpty
         if isReplaced, (end...end + Self.redialMilliseconds).contains(now) { return .returningLink }
         switch disturbance.kind {
@@ -141,7 +143,8 @@ struct Guarantees {
         }
     }
 
-    /// With full copies, a region of three has no substitute for a member that stays dead, and no vote to spare.
+    /// Whether the client's region has a member that stays dead, and another that has crashed at some time. With full
+    /// copies, a region of up to three has no substitute for the dead member, and no vote to spare.
     private func hasLostSecondCopy(_ request: Request) -> Bool {
         guard layout.copies == nil, let place = placements.last, place.copies(inRegionOf: request.node, layout) <= 3
         else { return false }
@@ -172,7 +175,8 @@ struct Guarantees {
         }
     }
 
-    /// For an operation that needs all members, such as an undo or a conversion.
+    /// The excuse for a failed operation that needs all members, such as an undo or a conversion. Nil if during `time`
+    /// there was no fault, no lost member and no move.
     func excuse(forFailedOperationDuring time: ClosedRange<Int64>) -> Excuse? {
         let isSettled = placements(during: time).allSatisfy { !$0.held.isEmpty && $0.lostNodes.isEmpty }
         return isSettled && !disturbances.contains { $0.impairment.overlaps(time) } ? nil : .everyMember
@@ -259,7 +263,8 @@ struct Guarantees {
 
     // MARK: Quotas and restores
 
-    /// In the quiet end of a run, only a node that may still be running somewhere keeps its tokens.
+    /// The excuse, if any, for a rate that admits nothing in the quiet end of a run. By then, only a lost or expelled
+    /// node that may still be running keeps its tokens.
     var excuseForDeniedRate: Excuse? {
         placements.last?.lostNodes.isEmpty == false || hasExpelledInDoubt ? .deniedQuota : nil
     }
@@ -278,7 +283,8 @@ struct Guarantees {
     func unreportedClockErrorMilliseconds(at time: Int64, hasStrongKeys: Bool) -> Int64 {
         clockErrors.map { error in
             let reach = abs(error.milliseconds)
-            // The time of a keyspace makes up for the last second at a twentieth of the speed of the clocks.
+            // A keyspace's time corrects the last second of an error at a twentieth of the clocks' speed, so the error
+            // lasts longer for strong keys.
             let end = error.period.upperBound + reach + (hasStrongKeys ? 20 * min(reach, 1000) : 0)
             return (error.period.lowerBound - reach...end).contains(time) ? reach : 0
         }.max() ?? 0
@@ -319,7 +325,8 @@ extension Placement {
         cut.links.allSatisfy { link in link.ends.allSatisfy { reach(of: $0, [cut]).isSuperset(of: link.ends) } }
     }
 
-    /// The fewest copies in reach that any partition of the request has, in the client's region and in all.
+    /// The fewest reachable copies of any partition of the request: `own` in the client's region, and `all` in all
+    /// regions.
     fileprivate func copiesInReach(of request: Request, _ layout: Layout, _ faults: [Disturbance])
         -> (own: Int, all: Int)
     {

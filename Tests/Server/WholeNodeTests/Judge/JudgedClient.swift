@@ -29,7 +29,8 @@ final class JudgedClient {
     private static let codes = ChaosSession.faultCodes.union([
         "UNSENT", "UNCERTAIN", "EXECABORT", "UNBLOCKED", "OOM", "NOREPLICAS",
     ])
-    /// The default of PAUSE, and an election.
+    /// The extra time that a reply may take during the switch of a conversion or a migration: the default of PAUSE,
+    /// plus an election.
     private static let switchMillisecondsMax: Int64 = 4000
 
     /// With several services, each key's prefix says which one a command needs.
@@ -140,7 +141,7 @@ extension Service {
 extension ClientWorkload {
     var name: String { String("\(Self.self)".dropLast("Workload".count)).lowercased() }
 
-    /// The quiet end of the run waits until each such client has had a success.
+    /// Returns a new client, and registers it so that the quiet end of the run waits until it has had a success.
     func judgedClient(_ services: Service..., at node: SimulatedNode) -> JudgedClient {
         judgedClient(services, at: node)
     }

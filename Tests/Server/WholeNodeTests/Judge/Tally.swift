@@ -10,9 +10,9 @@ struct Tally: Equatable, Codable {
         var excusableCount = 0
     }
 
-    /// By workload.
+    /// The counts of replies, by the name of the workload.
     var replies: [String: Replies] = [:]
-    /// By the name of an `Excuse`.
+    /// How often each `Excuse` was used, by its name.
     var uses: [String: Int] = [:]
     /// The longest time in the quiet end of a run that a2 took to do what was awaited.
     var longestWaitMilliseconds: Int64 = 0

@@ -35,7 +35,7 @@ final class AccountWorkload: ClientWorkload {
         accounts = (0..<cluster.pick([1, 4, 24])).map { Account(tag: "\(service.prefix){account\($0)}") }
         let setup = [#"JSON.SET @document $ {"sum":0,"single":0,"numbers":[]}"#, "XGROUP CREATE @stream g 0 MKSTREAM"]
         _ = cluster.ask(cluster[1], accounts.flatMap { Self.commands(setup, $0) })
-        // No fault may lose these.
+        // Waits until the setup is synced, so that no fault can lose it.
         cluster.pass(milliseconds: Int(Guarantees.unsyncedMillisecondsMax))
     }
 
@@ -155,7 +155,8 @@ final class AccountWorkload: ClientWorkload {
         }
     }
 
-    /// An entry that no client has got is pending or unread.
+    /// Checks that the consumer group has skipped no entry: each of `numbers` that no client has received must be
+    /// pending or unread.
     private func auditGroup(of account: Account, numbers: [Int], at node: SimulatedNode) {
         let lines = ["XREADGROUP GROUP g auditor STREAMS @stream >", "XAUTOCLAIM @stream g auditor 0 0 COUNT 100000"]
         // A node that shares the group with others hands out entries only in its turn.

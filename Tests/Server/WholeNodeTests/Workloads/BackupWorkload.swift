@@ -26,7 +26,7 @@ final class BackupWorkload: ClientWorkload {
     private var writes: [Write] = []
     private var kinds: [Kind] = [.token, .user]
     private var copies: [SimStore] = []
-    /// By the prefix of a keyspace, when its DROP began.
+    /// When the DROP of each short-lived keyspace began, by its prefix.
     private var dropMilliseconds: [String: Int64] = [:]
     private var isOperating = false
     /// The shares of the budget that were lost with a node, by the end of the run.
@@ -82,7 +82,8 @@ final class BackupWorkload: ClientWorkload {
             kind != .token || reply.elements?.first?.integer == 0
         else { return }
         var request = judge.request(lines.map(\.words), since: start)
-        // The keyspaces that live for a moment have voters of their own.
+        // The judge does not know the voters of the short-lived keyspaces, so their writes are judged like those of
+        // converted keys.
         if case .number(.strong, let prefix) = kind, prefix != Layout.strongPrefix { request.services = [.converted] }
         writes[number].acknowledged = request
     }
@@ -107,7 +108,7 @@ final class BackupWorkload: ClientWorkload {
         }
     }
 
-    /// A keyspace lives for a moment.
+    /// Creates a keyspace, lets the clients write to it for up to three seconds, and drops it.
     private func useKeyspace(at node: SimulatedNode) {
         let name = "d\(cluster.nowMilliseconds)"
         let client = cluster.client(node.id)
@@ -158,7 +159,8 @@ final class BackupWorkload: ClientWorkload {
         }
     }
 
-    /// An earlier time may have only some of the write-offs, but the present must have all.
+    /// Checks that a restore of the latest backup has all the tokens that were written off. A restore to an earlier
+    /// time may have only some of them.
     private func auditWriteOffs() {
         let node = cluster.members[0]
         writtenOffTokens = Int(cluster.ask(node, "QUOTAGET backed-up DETAILS")["written-off"]?.integer ?? 0)
@@ -177,7 +179,7 @@ final class BackupWorkload: ClientWorkload {
         let hasKeyspace = cluster.layout.hasKeyspace
         let slack = reported + cluster.guarantees.unreportedClockErrorMilliseconds(at: time, hasStrongKeys: hasKeyspace)
         let lacking = (report["lacks"]?.listItems ?? []).map { Int($0["node-id"]?.int64 ?? 0) }
-        /// The writes that the restore must have, unless `excuse` has a reason.
+        /// Whether the restore must contain this write, unless `excuse(forMissing:)` gives a reason.
         func isDue(_ write: Write) -> Bool {
             if case .number(_, let prefix) = write.kind, (dropMilliseconds[prefix] ?? .max) < time + slack {
                 return false
@@ -261,7 +263,8 @@ extension SimulatedCluster {
         }
     }
 
-    /// A machine for a cluster of its own.
+    /// Adds a node that is no member and has no peers, with `store` mounted, as a target for restores. It is not
+    /// started.
     func addSpareNode(mounting store: SimStore) -> SimulatedNode {
         let node = addNode(inRegion: 0)
         node.isMember = false

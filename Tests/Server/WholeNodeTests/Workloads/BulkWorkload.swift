@@ -17,7 +17,8 @@ final class BulkWorkload: ClientWorkload {
         guard cluster.layout.evictionPolicy != nil else { return }
         let client = cluster.client(1)
         for number in 0..<250 { client.run([write(number)]) }
-        // The links between regions may need seconds for this, and the writes of other workloads would wait behind it.
+        // The links between regions may need seconds for these values. Waits for that, so that the writes of other
+        // workloads do not queue behind them.
         if cluster.layout.regions.count > 1 { cluster.pass(milliseconds: 6000) }
     }
 

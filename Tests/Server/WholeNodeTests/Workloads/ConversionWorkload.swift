@@ -6,7 +6,7 @@ import A2Simulator
 
 final class ConversionWorkload: ClientWorkload {
     let cluster: SimulatedCluster
-    /// By node.
+    /// The acknowledged numbers with their requests, by the id of the client's node.
     private var acknowledged: [Int: [(number: Int, request: Request)]] = [:]
     private var nextNumber = 0
     private var isConverting = false
@@ -50,7 +50,8 @@ final class ConversionWorkload: ClientWorkload {
         return reply.errorText.map { "\(line) gives \($0)" }
     }
 
-    /// Both directions succeed once. A full cache has no room for the second copy of the keys.
+    /// Checks that a conversion succeeds in each direction. With an eviction policy it may be refused, because a full
+    /// cache has no room for the second copy of the keys.
     func finish() {
         for _ in 0..<2 {
             cluster.awaitInQuietEnd {

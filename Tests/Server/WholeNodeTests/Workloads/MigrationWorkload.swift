@@ -71,7 +71,7 @@ final class MigrationWorkload: ClientWorkload {
             case .refused: break
             case .uncertain:
                 counters[number].uncertainCount += 1
-                // The write may still run after the next one.
+                // The client moves to a new counter, because the uncertain write may still run after its next one.
                 current = nil
             case .replied(let replies):
                 counters[number].acknowledged.append(client.lastRequest)

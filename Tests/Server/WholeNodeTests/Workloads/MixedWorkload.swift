@@ -9,7 +9,7 @@ final class MixedWorkload: ClientWorkload {
     private struct Keys {
         let owner: Int
         let sinceMilliseconds: Int64
-        /// By the name of a hash.
+        /// The count that each hash must have, by its key.
         var counts: [String: Int] = [:]
     }
 
@@ -50,7 +50,7 @@ final class MixedWorkload: ClientWorkload {
         let prefixes = services.map { $0.prefix + "mixed:" }
         cluster.ask(
             cluster[1], "FT.CREATE mixed PREFIX \(prefixes.count) \(prefixes.joined(separator: " ")) SCHEMA owner TAG")
-        // No fault may lose the definition.
+        // Waits until the index definition is synced, so that no fault can lose it.
         cluster.pass(milliseconds: Int(Guarantees.unsyncedMillisecondsMax))
     }
 

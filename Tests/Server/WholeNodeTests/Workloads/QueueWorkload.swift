@@ -12,7 +12,7 @@ final class QueueWorkload: ClientWorkload {
     private let taken: String
     private var jobCount = 0
     private var pushes: [(job: Int, request: Request)] = []
-    /// By job.
+    /// The requests that have received each job, by the job's number.
     private var deliveries: [Int: [Request]] = [:]
 
     init(_ service: Service, on cluster: SimulatedCluster) {

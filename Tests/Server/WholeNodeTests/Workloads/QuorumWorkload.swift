@@ -5,7 +5,7 @@ import A2RESPClient
 final class QuorumWorkload: ClientWorkload {
     let cluster: SimulatedCluster
     private var lastElement = 0
-    /// By region.
+    /// The elements whose writes were acknowledged, by the writer's region.
     private var acknowledged: [Int: [Int]] = [:]
     private var readCount = 0
 

@@ -7,7 +7,8 @@ final class QuotaWorkload: ClientWorkload {
     private(set) var admissions: [[ClosedRange<Int64>]]
     let cluster: SimulatedCluster
 
-    /// A window that is not booked, one that a drop waits for, one that it does not wait for, and a budget.
+    /// The window of each quota. The usage of a 2-second window is not persisted. The drop of a partition waits for a
+    /// 12-second window to pass, but not for one of an hour. 0 means a budget.
     private static let windowSeconds: [Int64] = [2, 12, 3600, 0, 2, 12, 3600, 0]
     private static func limit(_ key: Int) -> Int { windowSeconds[key] == 2 ? 6 : windowSeconds[key] == 12 ? 20 : 150 }
 
@@ -17,7 +18,7 @@ final class QuotaWorkload: ClientWorkload {
         for (key, seconds) in Self.windowSeconds.enumerated() {
             cluster.ask(cluster[1], "QUOTASET quota\(key) \(Self.limit(key)) \(seconds)")
         }
-        // No fault may lose the definitions.
+        // Waits until the quotas' definitions are synced, so that no fault can lose them.
         cluster.pass(milliseconds: Int(Guarantees.unsyncedMillisecondsMax))
     }
 
@@ -35,7 +36,8 @@ final class QuotaWorkload: ClientWorkload {
         cluster.expect(count <= Self.limit(key), "quota\(key) admits \(count) tokens")
     }
 
-    /// Each member is admitted by the rates with short windows, once these have passed.
+    /// Checks that each rate with a window of at most 12 seconds admits a call at every member, within the recovery
+    /// time plus that window.
     func finish() {
         let start = cluster.nowMilliseconds
         for node in cluster.members {

@@ -11,12 +11,13 @@ final class ReadinessWorkload: ClientWorkload {
     private struct Probe {
         let node: SimulatedNode
         let startMilliseconds: Int64
-        /// The error codes of a write before and of one after the other commands; "" for success.
+        /// The error codes of the two writes in the pipeline, one before and one after the other commands; "" for
+        /// success.
         let writeCodes: Set<String>
         let ping: ReplyValue
         let readiness: ReplyValue
         let peers: [ReplyValue]
-        /// By node id minus one. Nil while the node loads its data.
+        /// The beacons as this node has them, indexed by their node's id minus one. Nil while the node loads its data.
         let beacons: [ReplyValue]?
 
         var isReady: Bool { !readiness.isError }
@@ -42,7 +43,7 @@ final class ReadinessWorkload: ClientWorkload {
 
     let cluster: SimulatedCluster
     private var lastNumber: Int64 = 0
-    /// By node, its acknowledged writes.
+    /// The acknowledged writes to each node's beacon, by node id.
     private var beacons: [Int: [(number: Int64, request: Request)]] = [:]
     private var spells: [Int: Spells] = [:]
     private var probeCount = 0
@@ -166,7 +167,8 @@ final class ReadinessWorkload: ClientWorkload {
         }
     }
 
-    /// A node steps back only for a fault of its own, and only while another is ready.
+    /// Checks an unready node. It must have had a fault of its own, and must not stay unready for a cause that all
+    /// nodes can share while no node is ready.
     private func judgeAbsence(_ probe: Probe) {
         let node = probe.node
         guard let since = spells[node.id]?.unreadyMilliseconds else { return }

@@ -31,7 +31,7 @@ final class SearchWorkload: ClientWorkload {
         let path = isJSON ? "$." : ""
         let schema = "SCHEMA \(path)owner AS owner TAG \(path)n AS n NUMERIC"
         cluster.ask(cluster.members[0], "FT.CREATE i ON \(isJSON ? "JSON" : "HASH") PREFIX 1 \(prefix) \(schema)")
-        // No fault may lose the definition.
+        // Waits until the index definition is synced, so that no fault can lose it.
         cluster.pass(milliseconds: Int(Guarantees.unsyncedMillisecondsMax))
     }
 

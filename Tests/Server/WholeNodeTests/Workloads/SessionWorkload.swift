@@ -77,7 +77,8 @@ final class SessionWorkload: ClientWorkload {
 
     private static func tag(of key: String) -> String { String(key.prefix { $0 != "}" }) }
 
-    /// Runs a command on each state of its keys for which `candidates` asks, and adds the results to `states`.
+    /// Returns the replies that a command may give. It runs on the last `candidates(key)` states of its key's hash tag,
+    /// and the resulting states are appended to `states`.
     private static func replies(
         to words: [String], _ states: inout [String: [RedisModel]], candidates: (_ key: String) -> Int
     ) -> [ReplyValue] {
@@ -127,7 +128,8 @@ final class SessionWorkload: ClientWorkload {
         let expected = commands.flatMap { Self.replies(to: $0, &keys.states) { _ in 1 } }
         guard replies != expected else {
             replyCount += 1
-            // A write that a new home has applied to an earlier state leaves a state that the model has never had.
+            // The client needs new keys if they may be stale, because a write that a new home has applied to an earlier
+            // state leaves a state that the model has never had.
             return since == nil || !mayBeStale(keys.states.keys.map { $0 + "}" })
         }
         let text = "node \(client.node.id) answers \(commands) with \(all.map(\.leaves)), not \(expected.map(\.leaves))"

@@ -4,7 +4,7 @@ import A2Membership
 
 struct HeartbeatPace {
     private(set) var nextMilliseconds: Int64 = 0
-    /// The end of the backlog and the count of applied frames at the last heartbeat.
+    /// The end of the backlog at the last heartbeat. `framesApplied` is the count of applied frames at that time.
     private var position: UInt64 = 0
     private var framesApplied: UInt64 = 0
 
@@ -29,7 +29,7 @@ struct HeartbeatPace {
 
     static func isLarge(memberCount: Int) -> Bool { memberCount > 25 }
 
-    /// The heartbeat's own log entries do not count as activity.
+    /// Notes the backlog's end after the heartbeat's own log entries, so that they do not count as activity.
     mutating func skip(to position: UInt64) { self.position = position }
 }
 
@@ -61,7 +61,7 @@ struct CutsEntered {
 
     func lacks(settleCut newCut: Stamp) -> Bool { isWorthEntering(newCut, over: settleCut) }
 
-    /// Whether the last entry is a second old.
+    /// Whether the cuts were last logged at least a second ago, or the clock has been set back since.
     func isOld(nowMilliseconds now: Int64) -> Bool { now >= unixMilliseconds + 1000 || now < unixMilliseconds }
 
     private func isWorthEntering(_ stamp: Stamp, over entered: Stamp) -> Bool {

@@ -21,7 +21,8 @@ struct Comparison {
     var isCatchingUp: Bool { pendingFences != nil }
     /// The peer has reported, and this node has caught up with that report.
     var isFinished: Bool { !awaitsReport && !isCatchingUp }
-    /// The last report speaks for all partitions that this node has asked for, and follows every known departure.
+    /// Whether the peer's last report answers the latest holding for which this node asked. It then covers all
+    /// partitions that this node has taken, and was made after every departure known here.
     var coversHolding: Bool { reportedHolding.map { $0 >= askedHolding } ?? false }
 
     mutating func restart() { awaitsReport = true }

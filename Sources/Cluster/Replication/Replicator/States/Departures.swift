@@ -2,7 +2,8 @@
 import A2Base
 import A2PeerWire
 
-/// Departed replicas. This node counts each until it has compared with every member that may have more of its writes.
+/// Tracks the departed replicas. This node's stable cut waits for each until this node has compared with every member
+/// that may have more of its writes.
 struct Departures {
     /// A replica id is closed first, and freed later. Each step waits for the settle cut.
     enum Step { case closing, freeing }
@@ -30,7 +31,8 @@ struct Departures {
         return !isEmpty
     }
 
-    /// Returns whether this completed the departures.
+    /// Records that the comparison with `member` has finished. Returns true if it was the last one awaited, which
+    /// completes all pending departures.
     mutating func noteCompared(with member: Replica) -> Bool {
         awaited.removeAll { $0 == member }
         guard awaited.isEmpty, !isEmpty else { return false }

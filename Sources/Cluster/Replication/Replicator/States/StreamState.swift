@@ -22,20 +22,20 @@ extension PeerLink {
         var cursor: UInt64 = 0
         /// The frame at the cursor, while it is sent in pieces.
         var largeFrame: OutgoingFrame?
-        /// The peer has applied everything before this.
+        /// The peer has acknowledged applying everything before this backlog position.
         var acknowledged: UInt64 = 0
         var framesAcknowledged: UInt64 = 0
         var framesSent: UInt64 = 0
         /// The cursor has skipped entries that are not for the peer, and the new position has not been sent.
         var owesPosition = false
-        /// When a position was last sent for that reason alone.
+        /// When the position was last sent without any frames.
         var positionSaidMilliseconds: Int64 = 0
         /// The entry at the cursor is still being written.
         var awaitsEntry = false
         /// The cursor and the monotonic time at the last request for an acknowledgement.
         var requestedPosition: UInt64 = 0
         var requestedMilliseconds = Int64.min
-        /// See `Acknowledgement.hasWaiters`.
+        /// The peer has blocked clients, so frames for it should not be delayed.
         var hasWaiters = false
         var lag = WriteThrottle.Lag()
         /// A heartbeat to send once the cursor has passed its position and the bulk channel has been sent up to
@@ -74,7 +74,8 @@ extension PeerLink {
         var receivedPosition: UInt64 = 0
         /// All frames before this position have been applied.
         var appliedPosition: UInt64 = 0
-        /// The applied position that is durable, and the last such position acknowledged to the peer.
+        /// Tracks how much of the applied position is durable. `acknowledgedDurable` is the last durable position sent
+        /// to the peer.
         var durable = DurableProgress<UInt64>(0)
         var acknowledgedDurable: UInt64 = 0
         var owesAcknowledgement = false
@@ -82,9 +83,10 @@ extension PeerLink {
         var requestedPosition: UInt64?
         var incomingFrame = IncomingFrame()
         var framesReceived: UInt64 = 0
-        /// Frames superseded by state transfer are counted once none of the peer's own writes is missing.
+        /// The number of this link's frames that have been applied. Frames superseded by state transfer are added once
+        /// none of the peer's own writes is missing.
         var framesApplied: UInt64 = 0
-        /// The monotonic time at which that count last grew, or a piece of a large frame arrived.
+        /// The monotonic time at which `framesApplied` last grew, or a piece of a large frame arrived.
         var appliedMilliseconds = Int64.min
         var echoUnixMilliseconds: Int64 = 0
         var heartbeatDelay = HeartbeatDelay()
@@ -104,12 +106,12 @@ extension PeerLink {
         var clockLeadMillisecondsMax: Int64?
         /// See `ClusterReport.Peer.clockLeadMilliseconds`.
         var clockLeadMilliseconds: Int64?
-        /// The replicas that the peer counts; nil before its first heartbeat.
+        /// The replicas that the peer's stable cut waits for; nil before its first heartbeat.
         var announcedCounted: [Replica]?
-        /// The earliest time for the next version request.
+        /// The earliest monotonic time at which `askAboutLeads` may request another version report from this peer.
         var nextLeadMilliseconds: Int64 = 0
         var question = HoldingQuestion()
-        /// While this node leaves: the partitions of which the peer has loaded everything that is here.
+        /// While this node leaves the cluster: the partitions in which the peer has every write that this node has.
         var coveredPartitions = PartitionSet()
     }
 }

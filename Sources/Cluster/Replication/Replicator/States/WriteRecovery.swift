@@ -33,7 +33,7 @@ struct WriteRecovery {
     private(set) var isCopy = false
     /// The persisted member table lists other nodes.
     var hadPeers = false
-    /// The other nodes that were members in that table.
+    /// The ids of the other nodes that were members in the persisted member table.
     var membersAtStart: Set<UInt8> = []
     /// An earlier run's fence: the node writes nothing with a tick at or below this.
     private(set) var promisedTick: UInt64 = 0
@@ -75,7 +75,8 @@ struct WriteRecovery {
         phase = .opening
     }
 
-    /// Returns whether the gate was about to open.
+    /// Ends the phase `opening` and returns true, so that the caller opens the write gate. Returns false in any other
+    /// phase.
     mutating func open() -> Bool {
         guard phase == .opening else { return false }
         phase = .decided
@@ -98,7 +99,7 @@ struct WriteRecovery {
         if isAsking { disk = .lacking }
     }
 
-    /// Returns whether the directory had counted as a copy.
+    /// Stops treating the directory as a copy. Returns whether it had counted as one.
     mutating func adoptDirectory() -> Bool {
         defer { isCopy = false }
         return isCopy
