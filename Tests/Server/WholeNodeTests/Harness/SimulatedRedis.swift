@@ -73,6 +73,7 @@ final class SimulatedRedis {
         case ("INFO", _):
             return bulk(
                 "# Replication\r\nrole:master\r\nmaster_replid:\(replicationID)\r\nmaster_repl_offset:\(stream.count)\r\n"
+                    + "# Keyspace\r\n"
             )
         case ("CONFIG", "GET"): return "*2\r\n" + bulk(words[2]) + bulk(settings[words[2]] ?? "")
         case ("CONFIG", "SET"): settings[words[2]] = words[3]
