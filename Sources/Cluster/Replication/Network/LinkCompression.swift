@@ -20,8 +20,8 @@ final class LinkCompression {
 
     private static let messageBytesMin = 384
     private static let ratioMax = 32
-    /// The compression budget, about a tenth of a core. It is exceeded only for a congested link, so that compression
-    /// never limits a fast one.
+    /// The compression budget, about a tenth of a core, so that compression never limits the frames of a fast link. It
+    /// does not apply to a congested link, or to the pieces of states, which are merged more slowly than compressed.
     private static let bytesPerMillisecond = 16 << 10
     private static let creditBytesMax = 1 << 20
     private static let recentBytesMax = 2 << 20
@@ -46,8 +46,8 @@ final class LinkCompression {
         while let count = LinkMessage.byteCount(output.view.dropFirst(offset)) {
             let message = output.view.slice(offset, count)
             guard count >= Self.messageBytesMin,
-                Self.admits(MessageKind(rawValue: message[MessageEnvelope.prefixBytes])),
-                let sent = compressed(message, isCongested: isCongested), !sent.isEmpty
+                case let kind = MessageKind(rawValue: message[MessageEnvelope.prefixBytes]), Self.admits(kind),
+                let sent = compressed(message, ignoresBudget: isCongested || kind == .piece), !sent.isEmpty
             else {
                 offset += count
                 continue
@@ -63,11 +63,11 @@ final class LinkCompression {
     private func view(_ range: Range<Int>) -> ByteView { recent.view.slice(range.lowerBound, range.count) }
 
     /// The range of the compressed message in `recent`. The range is empty if compression saves nothing. The result is
-    /// nil if the budget for compression is spent and the link is not congested.
-    private func compressed(_ message: ByteView, isCongested: Bool) -> Range<Int>? {
+    /// nil if the budget for compression is spent and applies.
+    private func compressed(_ message: ByteView, ignoresBudget: Bool) -> Range<Int>? {
         if let known = places.first(where: { view($0.original) == message }) { return known.sent }
-        guard creditBytes > 0 || isCongested else { return nil }
-        if !isCongested { creditBytes -= message.count }
+        guard creditBytes > 0 || ignoresBudget else { return nil }
+        if !ignoresBudget { creditBytes -= message.count }
         if recent.count > Self.recentBytesMax { forgetRecent() }
         recent.append(message)
         let mark = recent.beginMessage(.compressed)
