@@ -176,8 +176,8 @@ struct Schedule {
         return patch(kind: random.below(5))
     }
 
-    /// Returns a random patch, mostly of the same family as the key's last patch, because only patches of one family
-    /// pack together.
+    /// A random partial write, such as APPEND or SETRANGE. It is usually of the same family as the key's last one,
+    /// because only consecutive patches of one family can be combined.
     mutating func patch(continuing state: KeyState) -> KeyOperation {
         switch chance(90) ? state.cell.patches.last?.operations.family : nil {
         case .appends: patch(kind: 0)

@@ -9,8 +9,9 @@ public enum ReplyMerge: Equatable {
     /// value.
     case values(order: [Int])
     case sum, allSucceed, anySucceeds, concatenation, anyKey
-    /// DBSIZE. The home of the first partition wraps its count in an array to say that it has left the strong keys out.
-    /// A home that runs release 0.11 instead adds the counts from the keyspaces' last summaries.
+    /// DBSIZE: the sum of the homes' counts, plus `strong`, the number of strong keys that this node has gathered. That
+    /// is added only if the home of partition 0 wraps its count in an array. A home of 0.11 replies with a plain
+    /// integer, which includes the strong keys.
     case keyCount(strong: Int)
     /// The pages of a SCAN, in order.
     case scan

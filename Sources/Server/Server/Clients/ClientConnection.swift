@@ -126,8 +126,9 @@ struct ClientConnection: ~Copyable {
     static let noSocket: Int32 = -1
     static let queryBytesKept = 16 * 1024
     static var receiveBytesMin: Int { 16 * 1024 }
-    /// The size up to which a client's buffers are normal. Larger ones are counted as large, and freed once they are
-    /// empty.
+    /// A connection that uses at most this much memory is not charged to `maxmemory` or to the pool of logins, and an
+    /// empty buffer above this size is shrunk. `ClientSockets.sizeBuffers` lowers these thresholds when memory is
+    /// short.
     static let uncountedBytes = 64 * 1024
 
     init(

@@ -140,7 +140,8 @@ final class QuorumClient {
         // The commands after a wait have to see what has happened meanwhile.
         if connection.pointee.isSuspended { lastCommand = 0 }
         var write: Write?
-        // A script without KEYS may have turned out to belong to a strong keyspace.
+        // `openBatch` is set if a script without KEYS has touched a strong key, and is being forwarded to that
+        // keyspace. It was rolled back here, so there is no write to wait for.
         if case .admitted(let scope) = stage, case .run = route, scope.writes,
             connection.session.pointee.openBatch == nil
         {

@@ -101,7 +101,8 @@ struct UndoTarget {
         _ = try connection.call("WAIT", try connection.info("a2")["a2_peers_up"] ?? "0", "1000")
     }
 
-    /// Waits until the writes are on the node's disk and on all reachable peers.
+    /// Waits up to ten seconds each for the node's log, if it can write one, and for the reachable peers; with spread
+    /// data, for the other copies. Returns how many peers have confirmed, and out of how many.
     func confirmations() throws -> (confirmed: Int, peers: Int) {
         try waitForLog()
         if present.isSpread {
