@@ -6,8 +6,8 @@ import A2Options
 import Synchronization
 
 public struct KeyspaceRegistry: ~Copyable, Sendable {
-    /// What this process knows of a conversion beyond the catalog. Without a stance, as after a restart, commands for
-    /// the keys of an open keyspace go to its owner, which knows whether they are strong keys or CRDT keys.
+    /// This process's state in a conversion, which the catalog does not record. Without one, as after a restart,
+    /// commands for the keys of an open keyspace go to its owner, which knows whether they are strong or CRDT keys.
     public enum Stance: Sendable {
         /// This process has voted for the adoption, and still serves the keys as CRDT keys. The adoption cannot end
         /// before this process has frozen them.

@@ -84,8 +84,8 @@ struct Catalog: Sendable {
         return words[1].withView { row.pointee.subcommand(named: $0) }
     }
 
-    /// What a call may change. Redis has no flag for commands that change the server, so a2's own command table decides
-    /// for every command that it has.
+    /// The possible impact of a call. Redis has no flag for commands that change the server, so a2's own command table
+    /// decides for every command that it has.
     func impact(of words: [[UInt8]]) -> CommandImpact {
         guard let row = Self.row(of: words) else {
             return find(words.prefix(2).map(\.text))?.entry.flaggedImpact ?? .writes
