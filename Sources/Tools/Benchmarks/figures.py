@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""Measures a2 against Valkey, Redis and etcd, and prints Sources/Tools/Benchmarks/Figures.md.
+"""Measures a2 against Valkey, Redis and etcd, and rewrites Sources/Tools/Benchmarks/Figures.md.
 
     Sources/Tools/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table sizing|deployed|cpu|memory|strong|spread|tier|search] [--only TEXT] [--rounds N]
 
@@ -936,8 +936,8 @@ def print_page():
     print("# Measured performance\n")
     print_text(f"""a2 {a2} against Valkey {valkey}, Redis {redis} and etcd {etcd}, in one run on an idle machine with
         {os.cpu_count()} cores ({processor}) and Linux {os.uname().release.split("-")[0]}. Clients and servers share the
-        cores. Ratios differ by up to a fifth between runs. This command measures again, and writes this page:""")
-    print("```sh\nSources/Tools/Benchmarks/figures.py .build/release/a2 PATH/valkey-server PATH/redis-server --embeddings MODEL.f32 --coverage .build/coverage/summary.md > Sources/Tools/Benchmarks/Figures.md\n```\n")
+        cores. Ratios differ by up to a fifth between runs. This command measures again, and rewrites this page up to the list of losses:""")
+    print("```sh\nSources/Tools/Benchmarks/figures.py .build/release/a2 PATH/valkey-server PATH/redis-server --embeddings MODEL.f32\n```\n")
     for title, print_table in TABLES.values():
         print(f"## {title}\n")
         print_table()
@@ -946,8 +946,19 @@ def print_page():
     print("## Where a2 loses\n")
     print_text("The rows above in which a rival is better by more than 5%, and the goals for spread data that are missed:")
     print(*(f"- {loss}" for loss in losses), sep="\n")
-    if arguments.coverage:
-        print("\n" + arguments.coverage.read_text(), end="")
+
+
+def rewrite_page():
+    """The page's last sections are measured by steps of the nightly, and are kept."""
+    page = pathlib.Path(__file__).with_name("Figures.md")
+    _, heading, kept = page.read_text().partition("\n## When the application's node fails\n")
+    with tempfile.NamedTemporaryFile("w+", prefix="Figures-", delete=False, buffering=1) as draft:
+        print(f"the tables are collected in {draft.name}")
+        with contextlib.redirect_stdout(draft):
+            print_page()
+        draft.seek(0)
+        page.write_text(draft.read() + heading + kept)
+    os.unlink(draft.name)
 
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -958,11 +969,10 @@ parser.add_argument("--only", default="", help="print only the rows whose name c
 parser.add_argument("--rounds", type=int, default=5, help="of each CPU test; the table has the medians")
 parser.add_argument("--embeddings", type=pathlib.Path, nargs="+", default=[],
                     help=f"files with {VECTORS + QUERIES} vectors of {DIMENSIONS} floats of 32 bits, each named after its model")
-parser.add_argument("--coverage", type=pathlib.Path, help="the summary that coverage.py has written")
 arguments = parser.parse_args()
 
 if __name__ == "__main__":
     if arguments.table:
         TABLES[arguments.table][1]()
     else:
-        print_page()
+        rewrite_page()

@@ -2,7 +2,7 @@
 """Draws the two pictures of the README.
 
     Sources/Tools/Benchmarks/pictures.py console A2 > man/console.svg     runs a2 demo in tmux, and copies its screen
-    Sources/Tools/Benchmarks/pictures.py deployed > man/deployed.svg      charts the first table of Sources/Tools/Benchmarks/Figures.md
+    Sources/Tools/Benchmarks/pictures.py deployed > man/deployed.svg      charts the table "As deployed" of Figures.md
 """
 import html, os, pathlib, re, subprocess, sys, tempfile, time
 
@@ -98,7 +98,7 @@ def console(a2):
 
 def deployed():
     page = (pathlib.Path(__file__).resolve().parent / "Figures.md").read_text()
-    rows = re.findall(r"^\| (.+) \| (\d+) \| \S+ \| \S+ \| (\S+) \|$", page.split("\n## ")[1], re.M)
+    rows = re.findall(r"^\| (.+) \| (\d+) \| \S+ \| \S+ \| (\S+) \|$", page.split("\n## As deployed")[1].split("\n## ")[0], re.M)
     names, pipelines = (list(dict.fromkeys(row[column] for row in rows)) for column in (0, 1))
     unit = round(215 / max(1, *(float(row[2]) for row in rows)))
     top, step = 84, 24
