@@ -40,6 +40,20 @@ import Testing
         }
     }
 
+    @Test("SCRIPT FLUSH removes these copies also if a concurrent SCRIPT LOAD survives it") func flushBesideLoad() {
+        simulate(Layout(regions: [2], copies: 1)) { cluster in
+            let flushed = cluster.ask(cluster[1], "SCRIPT LOAD return(1)").text ?? ""
+            for index in 0..<8 { cluster.expect("EVALSHA \(flushed) 1 k\(index)", at: 1, gives: "1") }
+            cluster.pass(milliseconds: 500)
+            cluster.setLinks(of: 2, "BLOCK")
+            cluster.ask(cluster[1], "SCRIPT FLUSH")
+            let loaded = cluster.ask(cluster[2], "SCRIPT LOAD return(2)").text ?? ""
+            cluster.setLinks(of: 2, "UP")
+            cluster.pass(milliseconds: 5000)
+            for id in 1...2 { cluster.expect("SCRIPT EXISTS \(flushed) \(loaded)", at: id, gives: "0 1") }
+        }
+    }
+
     @Test("A query that needs a keyspace waits for the forwarded commands before it") func pipelinedQuery() {
         simulate(Layout(regions: [2], copies: 1, hasKeyspace: true)) { cluster in
             cluster.ask(cluster[1], "FT.CREATE products SCHEMA title TEXT")

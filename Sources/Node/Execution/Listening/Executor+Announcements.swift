@@ -19,6 +19,7 @@ extension Executor {
     @inline(never)
     private mutating func handOutAnnouncements(_ hasServed: Bool) {
         if let scope = keyspaces.scope { return scope.collect(context, hasServed: hasServed) }
+        var hasFollowedScripts = false
         // Invalidate caches first, so that a subscriber reading on a message does not find the old value cached.
         for announcement in context.pointee.announcements {
             switch announcement {
@@ -26,7 +27,10 @@ extension Executor {
                 if key.withView(StoredSource.hasKey) { readSource() } else { readUsers() }
             case .changed(let database, let key, let type, let element):
                 if database == StoredCode.database {
-                    if element == nil, key.withView({ $0 == StoredCode.scripts.key }) { followScriptFlush() }
+                    if !hasFollowedScripts, key.withView({ $0 == StoredCode.scripts.key }) {
+                        hasFollowedScripts = true
+                        followScriptFlush()
+                    }
                     node.scripts.noteChange(key: key, type: type, element: element)
                 }
                 node.listeners.replicas.note(WaitedKey(database: database, name: key), type: type, element: element)
@@ -61,10 +65,22 @@ extension Executor {
         context.pointee.announcements.removeAll(keepingCapacity: context.pointee.announcements.count < 1024)
     }
 
-    /// After SCRIPT FLUSH, forgets the script texts that requests have brought along. The first SCRIPT LOAD also clears
-    /// the stored scripts, but leaves their key in place, and must not drop the text of a request that is under way.
+    /// Forgets the script texts that requests have brought along, unless the announcements only add stored scripts. The
+    /// first SCRIPT LOAD also clears the stored scripts, but must not drop the text of a request that is under way.
     private func followScriptFlush() {
-        withStoredCode { if !$0.key(.scripts).exists { node.scripts.removeBrought() } }
+        var names: [[UInt8]] = []
+        for case .changed(StoredCode.database, let key, _, let element?) in context.pointee.announcements
+        where key.withView({ $0 == StoredCode.scripts.key }) {
+            names.append(element)
+        }
+        var storedCount = 0
+        withStoredCode { call in
+            for name in names {
+                guard let hash = name.withView({ ScriptHash(digits: $0) }) else { continue }
+                if call.loadedScript(hash) != nil { storedCount += 1 }
+            }
+        }
+        if names.isEmpty || storedCount < names.count { node.scripts.removeBrought() }
     }
 
     private func notifyWaiters(_ key: WaitedKey, _ hasServed: Bool) {
