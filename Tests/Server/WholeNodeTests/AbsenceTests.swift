@@ -71,6 +71,29 @@ import Testing
         }
     }
 
+    @Test("Spent resets that were in the tier are dropped after their load, without the absent member")
+    func spilledResets() {
+        simulate(Layout(spills: true)) { cluster in
+            let fields = (0..<50).map { "n\($0)" }
+            cluster.ask(cluster[1], "HSET k other text")
+            cluster.awaitEqualData()
+            cluster.setLinks(of: 3, "BLOCK")
+            for field in fields { cluster.ask(cluster[2], "HINCRBY k \(field) 1") }
+            cluster.awaitEqualData([1, 2])
+            cluster.ask(cluster[1], "HDEL k " + fields.joined(separator: " "))
+            cluster.pass(milliseconds: 5000)
+            // A field with a TTL keeps the hash in memory.
+            cluster.ask(cluster[1], "HEXPIRE k 1000 FIELDS 1 other")
+            // The hash takes about 5600 bytes with the resets, and 1800 without them.
+            cluster.wait(milliseconds: 5000) {
+                let bytes = cluster.ask(cluster[1], "MEMORY USAGE k SAMPLES 0").integer ?? -1
+                return bytes > 0 && bytes < 3500 ? nil : "the hash takes \(bytes) bytes"
+            }
+            cluster.setLinks(of: 3, "UP")
+            cluster.awaitEqualData()
+        }
+    }
+
     @Test("The values of an undo go to the tier, and still yield to the writes of the returning member")
     func undoneValues() {
         simulate(Layout(spills: true)) { cluster in

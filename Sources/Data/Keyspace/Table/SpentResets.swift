@@ -79,6 +79,20 @@ extension SpentResets.Reset {
     }
 }
 
+extension Partition {
+    /// Queues the spent resets of an element that has returned from the tier, if their turn may have come while it was
+    /// there. The others are still queued, and adding them at each load would let the queue grow without a bound.
+    mutating func requeueSpentResets(of entry: Entry, at place: CellPlace, hash cellHash: UInt64) {
+        if isStandalone || faults.contains(.resetsWaitForAll) { return }
+        for dot in entry.spentResets where causal.mayDrop(dot, cellTick: entry.stamp.tick, true) {
+            let cell = WaitingCounters.Place(
+                hash: cellHash, tick: entry.stamp.tick, database: UInt8(place.database), type: place.type,
+                keyHash: hash(of: place.key))
+            spentResets.insert(dot, of: cell)
+        }
+    }
+}
+
 extension CausalState {
     /// The spent reset that the current frame may drop at once, because this replica will not continue the run.
     func ownReset(among spent: [Stamp]) -> Stamp? {

@@ -192,6 +192,7 @@ extension UnsafeMutablePointer<Collection> {
         guard entry.isUnsettled else { return }
         probe("an unsettled element returns from the tier")
         partition.awaitSettling(of: entry, at: place(ofElement: entry.key), hash: hash)
+        partition.requeueSpentResets(of: entry, at: place(ofElement: entry.key), hash: hash)
     }
 
     /// Ends the loan of a collection that stays in memory: releases its record in the tier, and resumes its settling.
