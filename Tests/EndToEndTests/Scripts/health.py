@@ -530,6 +530,9 @@ def queues():
         assert [rows[key]["state"] for key in ("queue:mail", "thumbnails", "schedule", "queue:idle")] == ["stuck", "draining", "not due", "empty"], rows
         assert rows["queue:mail"]["oldest_ms"] // 100_000 == 3 and rows["orders"]["out_per_second"] > 0, rows
         assert 2.5 < rows["thumbnails"]["out_per_second"] / rows["thumbnails"]["in_per_second"] < 3.5, rows
+        # Any client can write the time of RQ's job.
+        client("SADD rq:queues rq:queue:odd"), client("RPUSH rq:queue:odd job"), client("HSET rq:job:job enqueued_at 00:00+01:00")
+        assert "rq:queue:odd" in a2(f"console -p {port} -c :queues").stdout
 
 
 def incidents():

@@ -165,7 +165,7 @@ final class QueueServer {
             }
             guard let id = queue.ends.head else { return }
             ask(request("HGET", Array("rq:job:".utf8) + id) + request("enqueued_at")) { [self] in
-                noteAge(of: queue, since: try? TimeText.past($0.text ?? "", flag: nil, now: .max))
+                noteAge(of: queue, since: try? TimeText.past($0.text ?? "", flag: nil, now: now))
             }
         } else if let processes = sidekiqProcesses, queue.key.starts(with: "queue:".utf8) {
             let name = JSONValue.text(String(decoding: queue.key.dropFirst("queue:".utf8.count), as: UTF8.self))
