@@ -8,7 +8,7 @@ extension EndToEnd {
             arguments: [
                 "refusing_node", "differing_settings", "report", "systemd", "histogram", "slow_script", "busy_digest",
                 "paused_node", "crowded_node", "flush", "lost_directory", "stuck_subscriber", "queues",
-                "broken_configuration",
+                "broken_configuration", "secret_from_pipe",
             ])
         func steps(name: String) throws { try runSteps(name, of: "health.py") }
     }

@@ -472,6 +472,16 @@ def broken_configuration():
     return seconds
 
 
+def secret_from_pipe():
+    """The check of the configuration must not read the pipe again, because the main thread would wait for a writer."""
+    os.mkfifo("secret", 0o600)
+    threading.Thread(target=write, args=("secret", os.urandom(32).hex() + "\n"), daemon=True).start()
+    node = Node(f"--ephemeral --config {write('node.toml', 'hz = 10')} --peer-secret-file secret")
+    time.sleep(1.5)
+    node.process.terminate()
+    assert node.process.wait(20) == 0
+
+
 def foreign_key():
     first, second = start()
     shutil.copy("certificates/localhost.key", "own.key")

@@ -183,8 +183,9 @@ final class Operations {
         guard now >= nextConfigurationCheckMilliseconds else { return }
         nextConfigurationCheckMilliseconds = now + 5000
         let paths = [launch.configurationPath ?? "", loaded.text(.passwordFile)].filter { !$0.isEmpty }
+        let readPaths = paths + [loaded.text(.peerSecretFile)]
         guard !paths.isEmpty,
-            !paths.contains(where: { ["/dev/", "/proc/"].contains(where: $0.hasPrefix) || Files.isPipe($0) }),
+            !readPaths.contains(where: { ["/dev/", "/proc/"].contains(where: $0.hasPrefix) || Files.isPipe($0) }),
             MachineFacts.descriptorShortage == nil
         else { return }
         let contents = paths.map { try? Files.read($0) }
