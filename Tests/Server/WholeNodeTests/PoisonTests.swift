@@ -224,6 +224,65 @@ extension SimulatedCluster {
         }
     }
 
+    /// Node 2 has skipped the frame. Before its repair it gets the partition in a state from the author, who has
+    /// restarted and so cannot resume its stream.
+    private func resyncBeforeRepair(
+        _ cluster: SimulatedCluster, setup: [String], write: String, later: [String], hasOwnWrite: Bool
+    ) {
+        let node = cluster.skipWriteWithoutRepair(setup: setup, ["MULTI", write, "SET {k}m poison", "EXEC"])
+        var hasJoined = false
+        cluster.isolate(node) {
+            cluster.poison = nil
+            _ = cluster.ask(cluster[1], (later + ["SET {k}other v"]).map(\.words))
+            // A write that the author lacks makes the join merge the two states, instead of taking the author's.
+            if hasOwnWrite { cluster.wait { cluster.client(2).call("SET {k}own v").errorText } }
+            cluster.crash([cluster[1]], losesPower: false)
+            cluster.onProbe = { _, name in hasJoined = hasJoined || name == "a resync has merged a partition" }
+        }
+        cluster.wait { node.hasLogged("is left out, and") ? nil : "nothing is repaired" }
+        cluster.expect(hasJoined, "no state has arrived")
+        cluster.awaitEqualData()
+        cluster.expect("EXISTS {k}m {k}other", at: 1, gives: "1")
+    }
+
+    @Test("A state that arrives before the repair does not bring the write back", arguments: [false, true])
+    func stateBeforeRepair(hasOwnWrite: Bool) {
+        for write in PoisonedWrite.all {
+            func line(_ text: String) -> String { text.words.map { $0 == "K" ? "k" : $0 }.joined(separator: " ") }
+            var before: [String] = []
+            simulate(Layout(regions: [1])) { cluster in
+                before = cluster.ask(cluster[1], (write.setup + [write.read]).map { line($0).words }).last?.leaves ?? []
+            }
+            simulate(Layout(regions: [2])) { cluster in
+                resyncBeforeRepair(
+                    cluster, setup: write.setup.map(line), write: line(write.command), later: [],
+                    hasOwnWrite: hasOwnWrite)
+                let found = cluster.ask(cluster[1], line(write.read)).leaves
+                cluster.expect(found == before, "after the skip of \(write.command) there is \(found)")
+            }
+        }
+    }
+
+    @Test(
+        "A state that arrives before the repair keeps the later writes",
+        arguments: [
+            ("SET k 5", "SET k 70", "INCR k", "GET k", "6"),
+            ("SET k old", "APPEND k X", "SET k new", "GET k", "new"),
+            ("SET k old", "SET k new", "DEL k", "EXISTS k", "0"),
+            ("INCR k", "INCRBY k 10", "INCRBY k 100", "GET k", "101"),
+            ("HSET k a 1 b 2 c 3", "HDEL k a", "HDEL k b", "HMGET k a c", "1 3"),
+            ("HSET k a 1 b 2", "HSET k a 3", "HDEL k b", "HGETALL k", "a 1"),
+            ("RPUSH k a b", "FLUSHDB", "SET {k}s v", "EXISTS k {k}s", "2"),
+        ])
+    func laterWritesInState(setup: String, write: String, later: String, read: String, expected: String) {
+        for hasOwnWrite in [false, true] {
+            simulate(Layout(regions: [2])) { cluster in
+                resyncBeforeRepair(cluster, setup: [setup], write: write, later: [later], hasOwnWrite: hasOwnWrite)
+                cluster.expect(read, at: 1, gives: expected)
+            }
+        }
+    }
+
     @Test(
         "A removal that is concurrent with the repair holds",
         arguments: [

@@ -214,7 +214,7 @@ extension StateContext {
 
 extension CellBase {
     /// The identifying stamp. A base made only of patches uses the last patch's.
-    fileprivate var name: Stamp { dot.isZero ? rank : dot }
+    var name: Stamp { dot.isZero ? rank : dot }
 }
 
 extension Cell {

@@ -1,8 +1,9 @@
 /// The writes that a node skips and the keys that it drops, because an operator has found that they crash it.
 ///
-/// A skipped frame merges only its records of quota ledgers. Other nodes may have applied it, and a merge cannot be undone, so the
-/// frame's keys are then written anew from here: the new frame has seen the skipped one, and so removes its effect. A
-/// dropped key is ignored in all frames and states from before its deletion, which is written in the same way.
+/// A skipped frame merges only its records of quota ledgers. Other nodes may have applied it, and a merge cannot be
+/// undone, so the frame's keys are then written anew from here: the new frame has seen the skipped one, and so removes
+/// its effect. Until then that effect is left out of the peers' states. A dropped key is ignored in all frames and
+/// states from before its deletion, which is written in the same way.
 ///
 /// A node that has applied the frame adopts the choice once it has the repair. That changes none of its keys, but keeps
 /// its replay and the tools that read its log from bringing the write back.
@@ -202,13 +203,29 @@ public final class Quarantine: Sendable {
         guard theirs.modified >= own.modified, !target.isOfQuota else { return false }
         for case .write(partition, let stamp) in culprits where theirs.hasWrite(stamp) && !own.hasWrite(stamp) {
             probe("anti-entropy finds a key of a skipped write")
-            update(.write(partition: partition, stamp: stamp)) { choice in
-                let targets = choice.progress.targets ?? []
-                if !targets.contains(target) { choice.progress = .repairing(targets + [target]) }
-            }
+            requireRepair(of: target, for: .write(partition: partition, stamp: stamp))
             return true
         }
         return false
+    }
+
+    func requireRepair(of target: Target, for culprit: Culprit) {
+        update(culprit) { choice in
+            let targets = choice.progress.targets ?? []
+            // A pending flush covers all keys of its database, of which there can be many.
+            if case .key(let key) = target, targets.contains(.database(key.database)) { return }
+            if !targets.contains(target) { choice.progress = .repairing(targets + [target]) }
+        }
+    }
+
+    /// The skipped writes of the partition whose repair is unfinished. An opaque write always counts, because its keys
+    /// are found one by one.
+    func unrepairedWrites(in partition: Int) -> [UnrepairedWrite] {
+        choices.withLock { $0 }.compactMap { choice in
+            guard case .write(partition, let stamp) = choice.culprit, choice.isOpaque || choice.progress.targets != nil
+            else { return nil }
+            return UnrepairedWrite(stamp: stamp, targets: Set(choice.progress.targets ?? []), records: choice.records)
+        }
     }
 
     /// Notes the keys of a skipped frame as the targets of its repair. Also used for the saved records of a frame that
@@ -225,7 +242,7 @@ public final class Quarantine: Sendable {
         var skipped: [Target: [SkippedRecord]] = [:]
         for (target, record) in zip(all, decoded) {
             guard case .key(let cell, let delta) = record else { continue }
-            skipped[target, default: []].append(SkippedRecord(cell: cell, increment: delta.increment))
+            skipped[target, default: []].append(SkippedRecord(cell, delta))
         }
         update(culprit) {
             $0.progress = .repairing(targets)
@@ -450,7 +467,7 @@ extension Quarantine.Target {
         self = .key(key)
     }
 
-    fileprivate init(_ cell: DatabaseKey) { self.init(database: cell.database, name: cell.key, type: cell.type) }
+    init(_ cell: DatabaseKey) { self.init(database: cell.database, name: cell.key, type: cell.type) }
 
     fileprivate init(_ record: Record) {
         switch record {

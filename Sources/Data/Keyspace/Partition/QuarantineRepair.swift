@@ -9,6 +9,33 @@ import A2CRDT
 public struct SkippedRecord: Sendable {
     let cell: DatabaseKey
     let increment: Delta.Increment?
+    /// The record empties its cell or collection, and leaves no part that has the frame's stamp.
+    let isRemoval: Bool
+
+    init(_ cell: DatabaseKey, _ delta: Delta) {
+        self.cell = cell
+        increment = delta.increment
+        isRemoval = delta.clears && delta.base == nil && delta.patches == nil && delta.increment == nil
+    }
+}
+
+/// A skipped write whose repair is still to come. The state of a peer that has applied it must not bring it in.
+struct UnrepairedWrite {
+    let stamp: Stamp
+    let targets: Set<Quarantine.Target>
+    let records: [Quarantine.Target: [SkippedRecord]]
+
+    /// Whether this write is a cause of the difference between the peer's state of a cell and this node's.
+    func explains(_ theirs: KeyState, over own: KeyState, at cell: DatabaseKey, known: StateContext) -> Bool {
+        let target = Quarantine.Target(cell)
+        if target.isOfQuota || own.hasPart({ $0 == stamp }) { return false }
+        if theirs.hasPart({ $0 == stamp }) { return true }
+        guard own.earliestStamp < stamp, !theirs.hasPart({ !known.covers($0) }) else { return false }
+        if targets.contains(.database(cell.database)) { return true }
+        guard targets.contains(target) else { return false }
+        // A target without records is a key of a flushed database, or of a frame that cannot be decoded.
+        return records[target]?.contains { $0.isRemoval && ($0.cell == cell || $0.cell.part == .whole) } ?? true
+    }
 }
 
 /// The writes of a repair to one key.

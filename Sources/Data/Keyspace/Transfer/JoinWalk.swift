@@ -91,8 +91,7 @@ public final class JoinWalk {
         self.document = document
         self.names = names
         workingBytes = names.count * Self.bytesPerName
-        // With a quarantine no collection is staged, because staged cells would bypass it.
-        self.sizes = partition.pointee.quarantine == nil ? sizes : [:]
+        self.sizes = sizes
         self.partition = partition
         self.largeCellsMin = largeCellsMin
         coldStrings = ColdRequest(bytesMax: readAheadBytesMax)
@@ -191,6 +190,8 @@ public final class JoinWalk {
     /// quota, lifetime marks, and a collection that is small on both sides.
     private func collection(of place: CellPlace) -> JoinedCollection? {
         guard place.isInCollection, place.part == .element, !place.type.rules.limitsWrites else { return nil }
+        // A staged collection would bypass the quarantine.
+        guard partition.pointee.quarantine == nil else { return nil }
         if let recent, recent.key.withPlace({ $0.isOfOneValue(with: place) }) { return recent.collection }
         let key = DatabaseKey(CellPlace(database: place.database, key: place.key, type: place.type, part: .whole))
         let ownCount = partition.pointee.findCollection(of: place)?.pointee.storage.count ?? 0

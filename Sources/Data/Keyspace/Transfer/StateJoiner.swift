@@ -26,6 +26,8 @@ struct StateJoiner {
     private let faults: Faults
     /// This partition had no deferred removals and no pending clears before the join, so the fast path may apply.
     private let isUnhindered: Bool
+    /// The writes that this node has skipped and not yet repaired, and that the sender may have applied.
+    private let skipped: [UnrepairedWrite]
 
     /// Joins a state as one step, with the partition locked throughout. `joinCells` is called unless the state is refused or
     /// has nothing new.
@@ -78,6 +80,8 @@ struct StateJoiner {
         self.known = raised
         self.keepsNames = keepsNames
         isUnhindered = known.deferred.isEmpty && known.pendingClears.isEmpty
+        let unrepaired = partition.pointee.quarantine?.unrepairedWrites(in: partition.pointee.index) ?? []
+        skipped = unrepaired.filter { [head] in known.covers($0.stamp) && head.context.covers($0.stamp) }
         raisesCut = mayRaiseCut(to: head, known)
     }
 
@@ -167,6 +171,9 @@ struct StateJoiner {
         case .plain(let entry):
             guard begin(entry.place, modified: entry.stamp) else { return }
             if !head.context.versions.covers(entry.stamp) { seenAhead.advance(to: entry.stamp) }
+            if skipped.contains(where: { $0.stamp == entry.stamp }) {
+                return join(entry.state(settledUpTo: settleCut), partition.handle(entry.place, context), rule)
+            }
             let collection = entry.place.isInCollection ? partition.collectionToChange(of: entry.place, context) : nil
             if let collection, joinsPacked(entry, collection, rule) { return }
             let handle =
@@ -256,7 +263,15 @@ struct StateJoiner {
             theirs = theirs.named()
         }
         var joined = mine
-        rule.join(&joined, theirs, of: DatabaseKey(handle.place))
+        let cell = DatabaseKey(handle.place)
+        if let write = skipped.first(where: { $0.explains(theirs, over: mine, at: cell, known: known) }) {
+            probe("a skipped write is left out of a state")
+            let culprit = Culprit.write(partition: partition.pointee.index, stamp: write.stamp)
+            partition.pointee.quarantine?.requireRepair(of: Quarantine.Target(cell), for: culprit)
+            rule.join(&joined, theirs, of: cell, without: skipped.map(\.stamp))
+        } else {
+            rule.join(&joined, theirs, of: cell)
+        }
         guard joined != mine else {
             if joined != theirs, !mine.isBlank { keptFrom = min(keptFrom, mine.modified) }
             return
