@@ -114,7 +114,11 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
     /// Whether the member's clock is behind this node's by more than the limit. Such a member is alive, but holds this
     /// node's frames until its clock has reached their stamps.
     private func hasClockFarBehind(_ member: Replica) -> Bool {
-        guard let lead = network.downstream(from: member)?.receiving.clockLeadMilliseconds else { return false }
+        guard let link = network.downstream(from: member), let heardLead = link.receiving.clockLeadMilliseconds else {
+            return false
+        }
+        // A heartbeat that has waited in a queue shows an old time, not a slow clock.
+        let lead = heardLead + link.receiving.heartbeatDelay.delayMilliseconds
         let ownLead = network.now.unixMilliseconds - network.now.monotonicMilliseconds
         return ownLead - lead > settings.timing.clockLeadMilliseconds
     }
