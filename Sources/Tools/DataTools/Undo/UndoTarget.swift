@@ -70,7 +70,7 @@ struct UndoTarget {
         }
         if !isForced, try mayRepeatUnsentWrites(info) {
             return
-                "an earlier undo was interrupted, and a member that is unreachable may have some of its keys. Lists would "
+                "an earlier undo has not reached all copies, and a member that is unreachable may have some of its keys. Lists would "
                 + "get their elements twice when it returns: bring it back or remove it first, or add --force"
         }
         // In a spread cluster the keys go to many nodes.

@@ -312,7 +312,8 @@ public enum UndoVerb {
         }
         let (confirmed, peers) = try target.confirmations()
         report.peersConfirmed = confirmed
-        try target.noteUndo(isUnderWay: false)
+        // The record does not reach a holder of spread keys in their order, so it stays while a copy is missing.
+        if confirmed >= peers || !target.present.isSpread { try target.noteUndo(isUnderWay: false) }
         do throws(ToolFailure) { try writer.check.finish(report.tool) } catch {
             throw ToolFailure.refused(
                 "the undo is incomplete: \(error). Fix the cause, and run it again with the same time")
