@@ -86,7 +86,7 @@ public struct SourceIndexes {
     /// The memory that the indexes use at the source.
     public private(set) var bytes = 0
     /// The server has the search module, and the move includes its database.
-    private(set) var isSearchable = false
+    public private(set) var isSearchable = false
     private let targetDatabase: Int?
 
     /// Reads the indexes of database 0 from one server; all shards of a Redis Cluster have the same. It selects that

@@ -87,6 +87,9 @@ struct MigrationCheck {
         let indexes = try SourceIndexes(
             NodeAccess.connect(source.connections[0].endpoint, tool: "migrate"), databases: source.databases)
         for obstacle in indexes.obstacles { report(obstacle: obstacle) }
+        if indexes.isSearchable, try target.connection.info()["a2_version"]?.hasPrefix("0.11.") == true {
+            report(obstacle: "a node of release 0.11 does not copy search indexes: upgrade the cluster first")
+        }
         checkMemory(neededBytes: data.estimatedBytes + indexes.bytes, keyCount: data.keyCount)
         try judge(try readWorkload(), calls: data.calls)
     }
