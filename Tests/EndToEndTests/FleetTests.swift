@@ -34,6 +34,9 @@ extension EndToEnd {
         @Test("prune --all finishes an interrupted prune")
         func resumedPrune() throws { try runSteps("resumed_prune", of: "backups.py") }
 
+        @Test("A backup that the store has dropped fails, and is not repeated at once")
+        func droppedUploads() throws { try runSteps("dropped_uploads", of: "backups.py") }
+
         @Test("A restore fails if its target evicts keys")
         func smallTarget() throws { try runSteps("small_target", of: "backups.py") }
     }

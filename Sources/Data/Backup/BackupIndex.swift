@@ -217,7 +217,7 @@ extension BackupIndex {
         let signature = keys.signing?.sign(Array(fields.utf8)).hexadecimal ?? ""
         let line = fields + Self.signatureField + signature + "\"}"
         let text = line + "\n" + Self.code(of: line, key: keys.encryption)
-        try store.write("index/\(id)", contents: Array("\(text)\n\(Self.code(of: text, key: nil))\n".utf8))
+        try store.upload("index/\(id)", contents: Array("\(text)\n\(Self.code(of: text, key: nil))\n".utf8))
     }
 
     /// Nil if the index is damaged, or has another version.

@@ -58,7 +58,7 @@ public struct BackupWriter {
         self.index.signer = keys.signing?.publicKey
         let times = ObjectTimes(listed: index.fromUnixMilliseconds, until: 0)
         let encoder = try ObjectEncoder(index.objectName(0), files: files, in: directory, times: times, keys: keys)
-        try store.write(index.objectName(0)) {
+        try store.upload(index.objectName(0)) {
             try betweenParts(encoder.byteCount)
             return try encoder.next()
         }
@@ -117,7 +117,7 @@ public struct BackupWriter {
         let name = index.objectName(index.shipmentCount + 1)
         let encoder = try ObjectEncoder(
             name, files: shipment.files, in: shipment.directory, times: shipment.times, keys: keys)
-        try store.write(name, next: encoder.next)
+        try store.upload(name, next: encoder.next)
         probe("a shipment of a backup is stored, and its index is not")
         unconfirmed = nil
         directory = shipment.directory

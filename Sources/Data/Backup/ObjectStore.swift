@@ -32,9 +32,27 @@ public protocol ObjectStore {
 }
 
 extension ObjectStore {
-    func write(_ name: String, contents: [UInt8]) throws {
+    /// Writes the object, and fails unless the store then has it with its size. A store may acknowledge an upload and
+    /// still drop or cut it.
+    func upload(_ name: String, next: () throws -> [UInt8]?) throws {
+        var byteCount = 0
+        try write(name) {
+            let part = try next()
+            byteCount += part?.count ?? 0
+            return part
+        }
+        // A range that begins at the last byte yields exactly one byte if the size is right. No object is empty.
+        guard let end = try read(name, byteCount - 1..<byteCount + 1) else {
+            throw BackupFailure.unavailable("the store has acknowledged the object \(name), but does not have it")
+        }
+        guard end.count == 1 else {
+            throw BackupFailure.unavailable("the store has acknowledged the object \(name), but has another size")
+        }
+    }
+
+    func upload(_ name: String, contents: [UInt8]) throws {
         var rest: [UInt8]? = contents
-        try write(name) { rest.take() }
+        try upload(name) { rest.take() }
     }
 
     /// Lists only the names that a2 itself gives, including those of unfinished uploads. Any other name may be a path,

@@ -415,5 +415,54 @@ def resumed_prune():
     assert not glob.glob("store/*/*")
 
 
+def dropped_uploads():
+    """An S3 store acknowledges every upload, but drops, cuts or changes some."""
+    objects, fulls, faults = {}, [], {}
+
+    class Store(http.server.BaseHTTPRequestHandler):
+        def log_message(self, *_): pass
+
+        def reply(self, status, body=b""):
+            self.send_response(status), self.send_header("Content-Length", len(body)), self.end_headers()
+            self.wfile.write(body)
+
+        def do_PUT(self):
+            name, body = self.path.removeprefix("/bucket/"), self.rfile.read(int(self.headers["content-length"]))
+            if name.startswith("full/"): fulls.append(name)
+            if kept := faults.get(name.split("/")[0], bytes)(body): objects[name] = kept
+            self.reply(200)
+
+        def do_GET(self):
+            name, _, query = self.path.removeprefix("/bucket/").partition("?")
+            if prefix := urllib.parse.parse_qs(query).get("prefix"):
+                keys = "".join(f"<Key>{key}</Key>" for key in list(objects) if key.startswith(prefix[0]))
+                return self.reply(200, f"<ListBucketResult>{keys}</ListBucketResult>".encode())
+            if name not in objects: return self.reply(404, b"<Code>NoSuchKey</Code>")
+            first, last = map(int, self.headers["range"].removeprefix("bytes=").split("-"))
+            part = objects[name][first:last + 1]
+            self.reply(206, part) if part else self.reply(416, b"<Code>InvalidRange</Code>")
+
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Store)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    os.environ.update(AWS_ACCESS_KEY_ID="a", AWS_SECRET_ACCESS_KEY="b", AWS_ENDPOINT_URL=f"http://127.0.0.1:{server.server_port}")
+    node = Node(FLAGS)
+    tool(f"backup schedule s3://bucket --node :{node.port} --unencrypted")
+    request = f"backup run --node :{node.port}"
+    for folder, fault, text in ("full", lambda _: None, "does not have it"), ("full", lambda body: body[:-1], "another size"), ("index", lambda _: None, "does not have it"):
+        faults = {folder: fault}
+        said = tool(request, 1)
+        assert text in said and "is complete" not in said, said
+        until(lambda: "full backup has failed" in str(node.call("A2.HEALTH")), 10)
+    # The size is right, so only the check after the backup finds this damage.
+    faults = {"full": lambda body: body[::-1]}
+    tool(request)
+    count = len(fulls)
+    time.sleep(3)
+    assert len(fulls) - count <= 2, fulls
+    faults = {}
+    assert "is complete" in tool(request)
+    until(lambda: "backup-behind" not in str(node.call("A2.HEALTH")))
+
+
 if __name__ == "__main__":
     run(globals())

@@ -9,7 +9,7 @@ let fleetRules: [FindingRule] = [
     FindingRule(
         code: "backup-behind", severity: .warning,
         meaning: "The backup store lacks the node's writes of the last 15 times backup-log-seconds, by default a "
-            + "minute, or its full backup is twice as old as scheduled.",
+            + "minute, or its full backup has failed or is twice as old as scheduled.",
         nextStep: "check the store and the node's credentials, then send a backup: a2 backup run"
     ) { facts in
         let backup = facts.backup
@@ -19,6 +19,9 @@ let fleetRules: [FindingRule] = [
         let age = facts.steadyMilliseconds - (backup.shipped?.monotonicMilliseconds ?? since)
         if age > patience {
             return [Observation(evidence: "it has completed no backup for \(String(roughMilliseconds: age))\(cause)")]
+        }
+        if let failure = backup.fullFailure {
+            return [Observation(evidence: "its last full backup has failed: \(failure)")]
         }
         let fullAge = facts.steadyMilliseconds - (backup.fullMilliseconds ?? since)
         return .when(

@@ -23,6 +23,8 @@ public struct BackupReport: Sendable {
     /// The bytes sent so far of the full backup that is under way.
     public var sentBytes = 0
     public var failure: String?
+    /// Why the last full backup has failed. Unlike `failure`, it outlasts the shipments that continue the former one.
+    public var fullFailure: String?
     /// The latest period whose log was dropped before it was sent, in Unix milliseconds.
     public var gap: ClosedRange<Int64>?
     /// At the last review of the store, the age of the latest time that the cluster's backups could restore.

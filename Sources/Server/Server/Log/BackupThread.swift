@@ -37,10 +37,13 @@ final class BackupThread {
     private var abandoned: BackupIndex?
     /// The value of `ClusterRecords.backupRequestField` when `writer` began.
     private var servedRequest: String?
+    /// The latest attempt at a full backup: the request that was current then, and its monotonic start and end.
+    private var attempt: (request: String?, startMilliseconds: Int64, endMilliseconds: Int64) = (nil, 0, 0)
+    /// The pause after `attempt`. It doubles with each attempt, until one leaves a backup that can be continued.
+    private var retryPauseMilliseconds: Int64 = 0
     /// These times are monotonic.
     private var lastFullMilliseconds: Int64 = 0
     private var lastShipmentMilliseconds: Int64 = 0
-    private var nextFullAttemptMilliseconds: Int64 = 0
     private var indexMissingSinceMilliseconds: Int64?
     /// While true, no retired keyspace folder is reported as shipped: the full backup may need one that the previous
     /// backup has sent.
@@ -52,6 +55,8 @@ final class BackupThread {
     /// The wait after a start before the first backup, so that the node has measured its peers' clocks and has their
     /// health reports.
     private static let settlingMilliseconds: Int64 = 3000
+    private static let retryPauseMillisecondsMin: Int64 = 2000
+    private static let retryPauseMillisecondsMax: Int64 = 300_000
 
     init(_ node: Node, log: LogControl?, logger: Logger, processStartMilliseconds: Int64) {
         self.node = node
@@ -144,22 +149,21 @@ final class BackupThread {
             try opened?.upkeep
             ?? BackupUpkeep(node, store: destination.location.open(), clusterID: destination.clusterID)
         opened = (destination, upkeep)
-        // Retention comes first, because nothing else succeeds in a full store.
+        reviewLastAttempt(request: request)
+        // A backup that keeps failing near its end must not occupy the network all the time.
+        let pause = max(retryPauseMilliseconds, attempt.endMilliseconds - attempt.startMilliseconds)
         let isFullDue =
             (writer == nil || now - lastFullMilliseconds >= milliseconds(.backupEverySeconds)
                 || request != servedRequest)
-            && !node.isStarting && now >= nextFullAttemptMilliseconds
+            && !node.isStarting && now >= attempt.endMilliseconds + pause
+        // Retention comes first, because nothing else succeeds in a full store.
         let review = Result {
             try upkeep.reviewIfDue(isUrgent: isFullDue, currentID: writer?.index.id, unixMilliseconds: readClock())
         }
         let removal = Result { try upkeep.removeExpired() }
         try shipIfDue(isRequested: request != servedRequest)
         try review.get()
-        if isFullDue {
-            try sendFull(upkeep, destination)
-            servedRequest = request
-            noteOutcome(of: request, failure: nil)
-        }
+        if isFullDue { try attemptFull(upkeep, destination, request: request) }
         // An object that cannot be deleted must not prevent new backups.
         try removal.get()
         guard let current = writer?.index,
@@ -215,6 +219,7 @@ final class BackupThread {
         opened = nil
         writer = nil
         abandoned = nil
+        retryPauseMilliseconds = 0
         records.backup.withLock { $0 = BackupReport() }
     }
 
@@ -227,10 +232,28 @@ final class BackupThread {
         }
     }
 
-    private func sendFull(_ upkeep: BackupUpkeep, _ destination: Destination) throws {
-        // A backup that keeps failing near its end must not occupy the network all the time.
+    /// Ends the pause between attempts if the operator has made a new request, or the last attempt has succeeded. That
+    /// is judged a turn later, because the check that follows a full backup may find it damaged.
+    private func reviewLastAttempt(request: String?) {
+        let hasSucceeded = writer?.hasStoredIndex == true && lastFullMilliseconds == attempt.startMilliseconds
+        if hasSucceeded { records.backup.withLock { $0.fullFailure = nil } }
+        if hasSucceeded || request != attempt.request { retryPauseMilliseconds = 0 }
+    }
+
+    private func attemptFull(_ upkeep: BackupUpkeep, _ destination: Destination, request: String?) throws {
         let started = SystemClock.monotonicMilliseconds
-        defer { nextFullAttemptMilliseconds = 2 * SystemClock.monotonicMilliseconds - started }
+        defer { attempt = (request, started, SystemClock.monotonicMilliseconds) }
+        retryPauseMilliseconds = min(
+            max(2 * retryPauseMilliseconds, Self.retryPauseMillisecondsMin), Self.retryPauseMillisecondsMax)
+        do { try sendFull(upkeep, destination, startMilliseconds: started) } catch {
+            records.backup.withLock { $0.fullFailure = "\(error)" }
+            throw error
+        }
+        servedRequest = request
+        noteOutcome(of: request, failure: nil)
+    }
+
+    private func sendFull(_ upkeep: BackupUpkeep, _ destination: Destination, startMilliseconds started: Int64) throws {
         isSendingFull = true
         defer { isSendingFull = false }
         records.backup.withLock { $0.shippedKeyspaces = [] }
@@ -274,6 +297,7 @@ final class BackupThread {
             $0.gap = gap ?? $0.gap
         }
         try ship()
+        guard writer != nil else { throw BackupFailure.damaged("the new backup cannot be continued: see the log") }
         logger.notice("full backup sent", ["backup": .text(next.index.id), "bytes": .number(next.index.bytes)])
     }
 
