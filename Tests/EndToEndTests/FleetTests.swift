@@ -37,6 +37,9 @@ extension EndToEnd {
         @Test("A backup that the store has dropped fails, and is not repeated at once")
         func droppedUploads() throws { try runSteps("dropped_uploads", of: "backups.py") }
 
+        @Test("A backup claims no time that a member later shows to be lost")
+        func lateRollback() throws { try runSteps("late_rollback", of: "backups.py") }
+
         @Test("A restore fails if its target evicts keys")
         func smallTarget() throws { try runSteps("small_target", of: "backups.py") }
     }

@@ -464,5 +464,45 @@ def dropped_uploads():
     until(lambda: "backup-behind" not in str(node.call("A2.HEALTH")))
 
 
+def late_rollback():
+    """A restarted node claims the time since its last shipment only once its peer has shown that it lost nothing."""
+    first, second = Cluster(2, FLAGS + " --snapshot-keep-hours 24", peers="all").nodes
+    until(lambda: first.call("A2.READY") == second.call("A2.READY") == b"OK")
+    second.call("SAVE")
+    store = schedule(first)
+
+    def own():
+        return [backup for backup in listing(store)["backups"] if backup["node"] == "node-2"]
+
+    def is_claimed(instant):
+        return any(backup["from-ms"] < instant <= backup["until-ms"] for backup in own())
+
+    for is_rolled_back in False, True:
+        count = len(own())
+        os.rename(store, "away")
+        time.sleep(0.3), pause(second.process)
+        files = {path: path.read_bytes() for path in pathlib.Path(second.directory).rglob("*") if path.is_file()}
+        second.process.send_signal(signal.SIGCONT)
+        # A rollback by less than the clock lease looks like a crash.
+        time.sleep(5 if is_rolled_back else 0)
+        assert second.call("INCR count") and second.call("WAIT 1 0") == 1
+        instant = moment()
+        second.kill(), first.kill()
+        # The files keep their inodes, as with a volume snapshot, so that the node cannot tell by itself.
+        for path in files if is_rolled_back else ():
+            path.write_bytes(files[path])
+        os.rename("away", store)
+        second.start()
+        until(lambda: len(own()) > count, pause_seconds=0.2)
+        first.start()
+        if is_rolled_back:
+            second.logs("was rolled back")
+            now = moment()
+            until(lambda: own()[-1]["until-ms"] > now + 1000, pause_seconds=0.2)
+            assert not is_claimed(instant)
+        else:
+            until(lambda: is_claimed(instant), pause_seconds=0.2)
+
+
 if __name__ == "__main__":
     run(globals())

@@ -35,6 +35,9 @@ final class BackupThread {
     private var writer: BackupWriter?
     /// The last backup that could not be continued.
     private var abandoned: BackupIndex?
+    /// The period since an earlier process's last shipment, which `writer` covers but does not claim yet. The directory
+    /// may have been rolled back within it, and any member that has not been linked may be the one that knows.
+    private var withheldPeriod: (afterUnixMilliseconds: Int64, scope: BackupScope)?
     /// The value of `ClusterRecords.backupRequestField` when `writer` began.
     private var servedRequest: String?
     /// The latest attempt at a full backup: the request that was current then, and its monotonic start and end.
@@ -199,8 +202,10 @@ final class BackupThread {
     }
 
     private func noteLostHistory() {
-        guard log?.hasLostHistory.exchange(false, ordering: .relaxed) == true, writer == nil, let sent = sentPosition
-        else { return }
+        guard log?.hasLostHistory.exchange(false, ordering: .relaxed) == true else { return }
+        withheldPeriod = nil
+        // A backup of this process ends after the loss, so its successor may continue it.
+        guard writer == nil, let sent = sentPosition else { return }
         save(.interrupted(id: sent.id, shipmentCount: sent.shipmentCount))
     }
 
@@ -285,6 +290,7 @@ final class BackupThread {
         probe("a full backup is stored, and its index is not")
         if next.index.scopes.isEmpty { try? ship() }
         next.index.predecessor = sentPosition
+        withheldPeriod = writer == nil && abandoned == nil ? next.index.scopes.popLast() : nil
         let start = next.index.startUnixMilliseconds
         let gap = abandoned.take().flatMap { $0.untilUnixMilliseconds < start ? $0.untilUnixMilliseconds...start : nil }
         writer = next
@@ -335,7 +341,9 @@ final class BackupThread {
             current.index.intervalMilliseconds = milliseconds(.backupLogSeconds)
             noteKeys(in: &current.index, unixMilliseconds: time)
             let held = presentPartitions
-            try current.ship(untilUnixMilliseconds: time, scope: observeScope(), clock: clock) {
+            let scope = observeScope()
+            claimWithheldPeriod(in: &current.index, scope: scope)
+            try current.ship(untilUnixMilliseconds: time, scope: scope, clock: clock) {
                 save(.sending(id: $0.id, shipmentCount: $0.shipmentCount))
             }
             partitions = (held, PartitionSet())
@@ -347,6 +355,13 @@ final class BackupThread {
             $0.shippedKeyspaces = isSendingFull ? [] : current.shippedKeyspaces
             $0.failure = nil
         }
+    }
+
+    /// Adds `withheldPeriod` to the index once all members are linked, because each handshake looks for a rollback.
+    private func claimWithheldPeriod(in index: inout BackupIndex, scope: BackupScope) {
+        guard withheldPeriod != nil, !scope.members.isEmpty, scope.silentMembers.isEmpty else { return }
+        noteLostHistory()
+        if let period = withheldPeriod.take() { index.scopes.insert(period, at: 0) }
     }
 
     private func abandon(reason: String) {
