@@ -45,6 +45,9 @@ extension EndToEnd {
         @Test("A dump with a wrong checksum writes nothing into a node")
         func wrongChecksum() throws { try runSteps("damaged_dump", of: "migration.py") }
 
+        @Test("An endless reply of another server ends its connection")
+        func endlessReplies() throws { try runSteps("endless_replies", of: "migration.py") }
+
         @Test("A source that hides its keys, or sends one that is too large, gets an error")
         func lyingSource() throws { try runSteps("lying_source", of: "migration.py") }
 

@@ -30,8 +30,25 @@ public struct ReplyParser {
     /// Readable bytes known to hold no line end.
     private var scanned = 0
     private let bulkBytesMax: Int
+    private let heldBytesMax: Int
+    /// The estimated memory of the unfinished reply, and of the finished ones since `releaseReplies`.
+    private var openBytes = 0
+    private var finishedBytes = 0
 
-    public init(bulkBytesMax: Int = Limits.bulkBytesMax) { self.bulkBytesMax = bulkBytesMax }
+    /// The memory of an element beyond its text: its place in a growing array, and the header of its own allocation.
+    private static let elementBytes = 96
+
+    /// `heldBytesMax` limits the memory of all replies since `releaseReplies`. A limit for strings alone would not stop
+    /// an endless array.
+    public init(bulkBytesMax: Int = Limits.bulkBytesMax, heldBytesMax: Int = .max) {
+        self.bulkBytesMax = bulkBytesMax
+        self.heldBytesMax = heldBytesMax
+    }
+
+    /// Stops counting the finished replies toward `heldBytesMax`.
+    public mutating func releaseReplies() { finishedBytes = 0 }
+
+    private var freeBytes: Int { heldBytesMax - openBytes - finishedBytes }
 
     public mutating func next(_ buffer: inout ByteBuffer) -> Outcome {
         while true {
@@ -43,8 +60,13 @@ public struct ReplyParser {
             }
             buffer.consume(element.size)
             scanned = 0
-            guard let value = element.value else { continue }
-            if let whole = close(value) { return .reply(whole) }
+            openBytes += element.size + Self.elementBytes
+            if freeBytes < 0 {
+                _ = fail(.lacksMemory)
+            } else if let value = element.value, let whole = close(value) {
+                finishedBytes += exchange(&openBytes, with: 0)
+                return .reply(whole)
+            }
         }
     }
 
@@ -110,6 +132,7 @@ public struct ReplyParser {
         guard length >= 0 else { return fail(.malformedNumber) }
         guard length <= Int64(bulkBytesMax) else { return fail(.tooLong) }
         let count = Int(length)
+        guard count <= freeBytes else { return fail(.lacksMemory) }
         guard view.count - headerSize - 2 >= count else { return nil }
         guard view[headerSize + count] == 0x0D, view[headerSize + count + 1] == 0x0A else {
             return fail(.missingLineEnd)

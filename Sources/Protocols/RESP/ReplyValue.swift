@@ -38,4 +38,6 @@ public enum ReplyFailure: Equatable, Sendable {
     case missingLineEnd
     case tooLong
     case tooDeep
+    /// The replies are valid so far, but need more memory than the reader allows.
+    case lacksMemory
 }

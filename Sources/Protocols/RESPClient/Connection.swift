@@ -26,20 +26,23 @@ public final class Connection {
     private let transport: Transport
     private var sorter = ReplySorter()
     private var pushes: [ReplyValue] = []
+    /// Whether `pipeline` holds replies that its caller has not got yet.
+    private var isCollecting = false
     /// Polled during each wait. If it returns true, the connection is closed, and the call throws `interrupted`.
     private let isGivenUp: () -> Bool
 
     /// Connects, performs the handshake and selects the database. With `mayBeUnauthenticated`, a missing password is
-    /// not an error, since the user may send AUTH later.
+    /// not an error, since the user may send AUTH later. `replyBytesMax` limits each string, and `heldBytesMax` the
+    /// memory of one reply or pipeline together with the pushes that have not been taken.
     public init(
         _ endpoint: Endpoint, protocolVersion: ProtocolVersion = .preferThree, timeoutMilliseconds: Int = 5000,
         clientName: String? = nil, mayBeUnauthenticated: Bool = false, replyBytesMax: Int = Limits.bulkBytesMax,
-        isGivenUp: @escaping () -> Bool = { false }
+        heldBytesMax: Int = .max, isGivenUp: @escaping () -> Bool = { false }
     ) throws(ClientError) {
         self.endpoint = endpoint
         self.isGivenUp = isGivenUp
         let deadline = SystemClock.monotonicMilliseconds + Int64(timeoutMilliseconds)
-        do { transport = try Transport(endpoint, replyBytesMax: replyBytesMax) } catch {
+        do { transport = try Transport(endpoint, replyBytesMax: replyBytesMax, heldBytesMax: heldBytesMax) } catch {
             throw ClientError(error, endpoint)
         }
         while try !translating(transport.finishConnecting) {
@@ -117,7 +120,11 @@ public final class Connection {
         try flush()
         var replies: [ReplyValue] = []
         replies.reserveCapacity(commands.count)
-        while sorter.awaited > 0 { replies.append(try next(before: deadline)) }
+        defer { isCollecting = false }
+        while sorter.awaited > 0 {
+            replies.append(try next(before: deadline))
+            isCollecting = true
+        }
         return replies
     }
 
@@ -223,6 +230,7 @@ public final class Connection {
     public var hasPushes: Bool { !pushes.isEmpty }
 
     private func parsed() throws(ClientError) -> ReplyValue? {
+        if !isCollecting, pushes.isEmpty { transport.releaseReplies() }
         while let value = try translating(transport.nextValue) {
             if case .reply = sorter.arrived(value) { return value }
             pushes.append(value)
@@ -247,6 +255,7 @@ extension ClientError {
         case .security(let error): self = error
         case .closedByServer: self = .closed("\(endpoint) closed the connection")
         case .broken(let reason): self = .closed("the connection to \(endpoint) broke: \(reason)")
+        case .malformed(.lacksMemory): self = .malformedReply("the replies of \(endpoint) need too much memory")
         case .malformed(let detail): self = .malformedReply("\(endpoint) sent invalid RESP (\(detail))")
         }
     }

@@ -33,9 +33,11 @@ public final class Transport {
     private var parser: ReplyParser
 
     /// Starts to connect; `finishConnecting` continues.
-    public init(_ endpoint: Endpoint, replyBytesMax: Int = Limits.bulkBytesMax) throws(Failure) {
+    public init(_ endpoint: Endpoint, replyBytesMax: Int = Limits.bulkBytesMax, heldBytesMax: Int = .max)
+        throws(Failure)
+    {
         self.endpoint = endpoint
-        parser = ReplyParser(bulkBytesMax: replyBytesMax)
+        parser = ReplyParser(bulkBytesMax: replyBytesMax, heldBytesMax: heldBytesMax)
         if endpoint.socketPath == nil,
             let found = try? SocketAddress.resolve(endpoint.host, port: endpoint.port, numbersOnly: true)
         {
@@ -172,6 +174,8 @@ public final class Transport {
         case .reply(let value): return value
         }
     }
+
+    func releaseReplies() { parser.releaseReplies() }
 
     /// Moves the bytes that `fill` has read, and no reply has consumed, to the end of `buffer`.
     public func takeInput(into buffer: inout ByteBuffer) {

@@ -511,4 +511,16 @@ def lying_source():
     until(lambda: "does not fit into memory" in node.log)
 
 
+def endless_replies():
+    """Neither one reply nor the messages before it take a node past its memory-limit."""
+    node = Node("--memory-limit 100mb")
+    for reply in b"*2000000000\r\n" + b":1\r\n" * 4_000_000, b"$4000000000\r\n", b">1\r\n:1\r\n" * 2_000_000:
+        port = start_liar({b"INFO": reply})
+        expect(node.call(f"REPLICAOF 127.0.0.1 {port} FORCE"), b"OK")
+        until(lambda: f"{port} need too much memory" in node.log, 20)
+        expect(node.call("REPLICAOF NO ONE"), b"OK")
+    until(lambda: node.call("SET k v") == b"OK")
+    assert "need too much memory" in node.call(f"MIGRATE 127.0.0.1 {port} k 0 20000")
+
+
 run(globals())

@@ -165,8 +165,7 @@ final class ShardFollower {
             }
         }
         let reader = try FollowFailure.reading { () throws(RDBFailure) in try RDBReader(input) }
-        // The key exists twice while it is stored. The spare memory is no measure, because a dip would end the transfer.
-        reader.keyBytesMax = max(run.host.node.memory.workingBytes / 2, RequestMemory.bytesMin)
+        reader.keyBytesMax = run.host.node.sourceInputBytesMax
         while let item = try FollowFailure.reading(reader.next) {
             guard run.isActive else { throw .cancelled }
             try body(item, reader)

@@ -20,7 +20,7 @@ struct SourceDialler: Sendable {
         do {
             return try Connection(
                 endpoint, protocolVersion: .two, clientName: node.cluster.source.isMigrating ? Self.clientName : nil,
-                replyBytesMax: 1 << 32, isGivenUp: isGivenUp)
+                replyBytesMax: 1 << 32, heldBytesMax: node.sourceInputBytesMax, isGivenUp: isGivenUp)
         } catch {
             // Redact the password, because a server that does not know AUTH quotes its arguments in the error.
             let text = endpoint.password.map { error.description.replacing($0, with: "(redacted)") }
@@ -63,6 +63,12 @@ struct SourceDialler: Sendable {
     }
 }
 
+extension Node {
+    /// The most memory for one key of a source's dump, or for the replies that one connection holds. The data exists
+    /// twice while it is stored. The spare memory is no measure, because a dip would end the transfer.
+    var sourceInputBytesMax: Int { max(memory.workingBytes / 2, RequestMemory.bytesMin) }
+}
+
 extension Endpoint {
     func withSourceLogin(_ settings: Settings) -> Endpoint {
         var endpoint = Endpoint(host: host, port: port)
@@ -79,8 +85,10 @@ extension Endpoint {
         var anonymous = self
         anonymous.password = nil
         var sentinel = try Connection(
-            anonymous, protocolVersion: .two, mayBeUnauthenticated: true, isGivenUp: isGivenUp)
-        if sentinel.needsAuthentication { sentinel = try Connection(self, protocolVersion: .two, isGivenUp: isGivenUp) }
+            anonymous, protocolVersion: .two, mayBeUnauthenticated: true, heldBytesMax: 1 << 20, isGivenUp: isGivenUp)
+        if sentinel.needsAuthentication {
+            sentinel = try Connection(self, protocolVersion: .two, heldBytesMax: 1 << 20, isGivenUp: isGivenUp)
+        }
         let parts = try sentinel.reply(to: .init(words: "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)).elements?
             .compactMap(\.text)
         guard let parts, parts.count == 2, SourceOrder.isHost(parts[0].utf8), let port = UInt16(parts[1]) else {

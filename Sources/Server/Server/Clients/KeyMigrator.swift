@@ -121,7 +121,8 @@ final class KeyMigrator: Sendable {
             return connection
         }
         let connection = try Connection(
-            endpoint, protocolVersion: .two, timeoutMilliseconds: request.timeoutMilliseconds, replyBytesMax: 1 << 16)
+            endpoint, protocolVersion: .two, timeoutMilliseconds: request.timeoutMilliseconds, replyBytesMax: 1 << 16,
+            heldBytesMax: 1 << 20)
         return try prepare(connection, [select])
     }
 }
