@@ -42,7 +42,7 @@ extension EndToEnd {
             #expect(isImported)
         }
 
-        @Test("A dump with a wrong checksum writes nothing into a node")
+        @Test("A bad dump writes nothing into a node, from a file or a pipe")
         func wrongChecksum() throws { try runSteps("damaged_dump", of: "migration.py") }
 
         @Test("An endless reply of another server ends its connection")

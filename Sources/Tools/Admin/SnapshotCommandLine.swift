@@ -196,7 +196,8 @@ extension Subcommand {
         ] + into + SharedFlags.credentials,
         description:
             "Reads an RDB file (- for standard input), or a running server (HOST:PORT or a URI) with SCAN and "
-            + "DUMP. For a Redis Cluster, name any node, and all primaries are read. Keys keep their TTLs. If a "
+            + "DUMP. For a Redis Cluster, name any node, and all primaries are read. Keys keep their TTLs. With "
+            + "--into, a file is verified first, and a pipe is copied to TMPDIR or /var/tmp for that. If a "
             + "key or a function library has to be skipped, the rest is imported and the exit status is 1. Stop "
             + "all writers before you import from a running server, or their writes may be missed; --follow and a2-migrate(1) do not miss them.",
         examples: [

@@ -2,7 +2,7 @@
 import json, os, random, socket, statistics, struct, subprocess, threading, time
 
 from moving import Move, Redis, start_under_sentinel
-from nodes import SHIMS, Client, Node, a2, free_port, info, run, seeds, until, write
+from nodes import BINARY, SHIMS, Client, Node, a2, free_port, info, run, seeds, until, write
 
 PATIENT = "--strong-timeout 35000"
 
@@ -465,10 +465,21 @@ def figures():
 def damaged_dump():
     node = Node("")
     keys = b"".join(b"\0\5k%04d\1v" % number for number in range(5000))
-    with open("dump.rdb", "wb") as file:
-        file.write(b"REDIS0012" + keys + b"\xff" + b"checksum")
-    expect(a2(f"snapshot import-rdb dump.rdb --into :{node.port}").returncode, 5)
-    expect(node.call("DBSIZE"), 0)
+    large = b"\0\5large" + struct.pack(">BI", 0x80, 600_000) + b"0123456789" * 60_000
+
+    def load(path, ending):
+        dump = b"REDIS0012" + large + keys + ending
+        with open("dump.rdb", "wb") as file:
+            file.write(dump)
+        return subprocess.run([BINARY, "snapshot", "import-rdb", path, "--into", f":{node.port}"], input=dump, capture_output=True, timeout=50)
+
+    # A checksum of zero is not verified.
+    end = b"\xff" + bytes(8)
+    for path in "dump.rdb", "-", "/dev/stdin":
+        for ending in b"\xffchecksum", b"", b"\0\5k0000\1w" + end:
+            expect([path, ending, load(path, ending).returncode, node.call("DBSIZE")], [path, ending, 5, 0])
+    expect([load("-", end).returncode, node.call("DBSIZE")], [0, 5001])
+    assert node.call("GET large") == b"0123456789" * 60_000
 
 
 def start_liar(replies):

@@ -7,8 +7,10 @@ import A2ToolSupport
 final class ByteSource {
     /// The input's name for messages.
     let name: String
-    /// Nil for in-memory input.
+    /// Nil for input from memory or from `spool`.
     private let descriptor: Int32?
+    /// Gets a copy of all that is read from `descriptor`. Without a descriptor, it is the input.
+    private let spool: SpoolFile?
     private let ownsDescriptor: Bool
     private var buffer: ByteBuffer
     private var isAtEndOfInput: Bool
@@ -18,7 +20,8 @@ final class ByteSource {
     private static let chunkBytes = 256 * 1024
 
     /// `path` may be `-` for standard input.
-    init(path: String) throws(ToolFailure) {
+    init(path: String, copyingTo spool: SpoolFile? = nil) throws(ToolFailure) {
+        self.spool = spool
         name = path == "-" ? "standard input" : path
         isAtEndOfInput = false
         buffer = ByteBuffer(capacity: Self.chunkBytes)
@@ -37,10 +40,20 @@ final class ByteSource {
     init(_ bytes: ByteView, name: String) {
         self.name = name
         descriptor = nil
+        spool = nil
         ownsDescriptor = false
         isAtEndOfInput = true
         buffer = ByteBuffer(capacity: bytes.count)
         buffer.append(bytes)
+    }
+
+    init(replaying spool: SpoolFile, name: String) {
+        self.name = name
+        self.spool = spool
+        descriptor = nil
+        ownsDescriptor = false
+        isAtEndOfInput = false
+        buffer = ByteBuffer(capacity: Self.chunkBytes)
     }
 
     deinit {
@@ -50,16 +63,25 @@ final class ByteSource {
     /// Buffers `count` bytes, at most a chunk; false if the input ends first.
     private func fill(_ count: Int) throws(ToolFailure) -> Bool {
         while buffer.count < count {
-            guard !isAtEndOfInput, let descriptor else { return false }
+            guard !isAtEndOfInput else { return false }
             buffer.reserve(max(count - buffer.count, Self.chunkBytes / 2))
             do {
-                let got = try StreamFile.read(
-                    descriptor, into: buffer.writable, count: buffer.writableCount, named: name)
+                let got = try fetch(into: buffer.writable, count: buffer.writableCount)
                 if got == 0 { isAtEndOfInput = true }
                 buffer.commit(got)
             } catch { throw .system(error) }
         }
         return true
+    }
+
+    private func fetch(into bytes: UnsafeMutablePointer<UInt8>, count: Int) throws(SystemError) -> Int {
+        guard let descriptor else {
+            guard let spool else { return 0 }
+            return try spool.read(at: offset + buffer.count, into: bytes, count: count)
+        }
+        let got = try StreamFile.read(descriptor, into: bytes, count: count, named: name)
+        try spool?.append(ByteView(start: bytes, count: got))
+        return got
     }
 
     private func advance(_ count: Int) {

@@ -61,6 +61,17 @@ struct ImportedKey {
         if parts.count > 0 { try body(ImportedKey(libraries: parts.view)) }
     }
 
+    /// Stands for the database and the name, in a set that finds duplicates.
+    var fingerprint: UInt128 {
+        var fingerprint = Fingerprint(key: (0, 0))
+        fingerprint.combine(UInt64(database))
+        fingerprint.combine(name)
+        return fingerprint.finish()
+    }
+
+    /// The failure for the second occurrence of this key. Redis refuses such a dump too.
+    var duplicateFailure: ToolFailure { .corrupt("\(DiffVerb.quoted(name.array)) appears twice in the dump") }
+
     /// The key as clients see it.
     var visible: VisibleKey {
         VisibleKey(
@@ -158,7 +169,8 @@ public enum ImportVerb {
         if tool.has("check") { return try SourceCheck.run(from, tool) }
         let source: any ImportSource =
             NodeAccess.isNode(from)
-            ? try LiveRedis(try NodeAccess.connect(from, tool.arguments), rules, tool) : RDBFile(from, rules, tool)
+            ? try LiveRedis(try NodeAccess.connect(from, tool.arguments), rules, tool)
+            : try RDBFile(from, rules, tool).madeRepeatable(if: tool.value("into") != nil)
         let output = tool.value("output")
         guard output != nil || tool.value("into") != nil else {
             throw UsageError("import-rdb needs --output FILE, --into URI or both")
@@ -171,9 +183,7 @@ public enum ImportVerb {
         var writer: NodeWriter?
         if let node = tool.value("into") {
             let connection = try NodeAccess.connect(node, tool.arguments)
-            // Reads the whole dump once before writing anything. Its checksum is at the end, and a damaged value must
-            // not replace a good one.
-            if source.isRepeatable { try source.forEachKey(&report) { (_) throws(ToolFailure) in } }
+            if source.isRepeatable { try verify(source) }
             let made = try NodeWriter(connection)
             report = try write(source, into: made, rules, replaces: !tool.has("keep-existing"))
             if made.check.evictingNodes.isEmpty {
@@ -199,6 +209,16 @@ public enum ImportVerb {
         }
         print(report, writer: writer, output: output, tool: tool)
         return report.isComplete || tool.has("skip-unsupported") ? status : ExitStatus.negative
+    }
+
+    /// Reads the whole dump once, so that a bad one changes nothing. Its checksum is at the end, and a damaged value
+    /// must not replace a good one.
+    private static func verify(_ source: any ImportSource) throws(ToolFailure) {
+        var report = ImportReport()
+        var seen: Set<UInt128> = []
+        try source.forEachKey(&report) { (key) throws(ToolFailure) in
+            guard seen.insert(key.fingerprint).inserted else { throw key.duplicateFailure }
+        }
     }
 
     private static func write(
@@ -259,6 +279,8 @@ public struct RDBFile: ImportSource {
     private let path: String
     private let rules: ImportRules
     private let tool: Tool
+    /// The copy of a pipe. The first pass fills it, and later passes read it.
+    private var spool: SpoolFile?
 
     init(_ path: String, _ rules: ImportRules, _ tool: Tool) {
         self.path = path
@@ -266,12 +288,25 @@ public struct RDBFile: ImportSource {
         self.tool = tool
     }
 
-    var isRepeatable: Bool { path != "-" && !Files.isPipe(path) }
+    var isRepeatable: Bool { spool != nil || path != "-" && !Files.isPipe(path) }
+
+    /// Gives a pipe a temporary file in TMPDIR or /var/tmp; not in /tmp, which is often in memory.
+    fileprivate func madeRepeatable(if isWanted: Bool) throws(ToolFailure) -> RDBFile {
+        guard isWanted, !isRepeatable else { return self }
+        var file = self
+        do { file.spool = try SpoolFile(in: Environment.all["TMPDIR"] ?? "/var/tmp") } catch { throw .system(error) }
+        return file
+    }
+
+    private func open() throws(ToolFailure) -> ByteSource {
+        if let spool, spool.count > 0 { return ByteSource(replaying: spool, name: path) }
+        return try ByteSource(path: path, copyingTo: spool)
+    }
 
     func forEachKey(
         _ report: inout ImportReport, _ body: (ImportedKey) throws(ToolFailure) -> Void
     ) throws(ToolFailure) {
-        let source = try ByteSource(path: path)
+        let source = try open()
         var readFailure: ToolFailure?
         let input = RDBInput(name: source.name) { (bytes, count) throws(RDBFailure) in
             do throws(ToolFailure) { return try source.read(into: bytes, count: count) } catch {

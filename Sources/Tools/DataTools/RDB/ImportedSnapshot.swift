@@ -121,9 +121,7 @@ struct ImportedSnapshot {
         try source.forEachKey(&report) { (key) throws(ToolFailure) in
             let partition = Slots.partition(of: key.name)
             guard range.contains(partition) else { return }
-            guard sections.note(key, partition) else {
-                throw .corrupt("\(DiffVerb.quoted(key.name.array)) appears twice in the dump")
-            }
+            guard sections.note(key, partition) else { throw key.duplicateFailure }
             sections.append(key, partition, stamp, counter: rules.counter(key))
         }
         return sections
@@ -157,10 +155,7 @@ private final class ImportedSections {
 
     /// Remembers the key's name. Returns false if it is a duplicate.
     func note(_ key: ImportedKey, _ partition: Int) -> Bool {
-        var fingerprint = Fingerprint(key: (0, 0))
-        fingerprint.combine(UInt64(key.database))
-        fingerprint.combine(key.name)
-        return sections[partition - first].names.insert(fingerprint.finish()).inserted
+        sections[partition - first].names.insert(key.fingerprint).inserted
     }
 
     func append(_ key: ImportedKey, _ partition: Int, _ stamp: Stamp, counter: Int64?) {
