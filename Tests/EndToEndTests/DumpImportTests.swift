@@ -48,6 +48,9 @@ extension EndToEnd {
         @Test("An endless reply of another server ends its connection")
         func endlessReplies() throws { try runSteps("endless_replies", of: "migration.py") }
 
+        @Test("A SCAN that never ends gets an error")
+        func endlessScan() throws { try runSteps("endless_scan", of: "migration.py") }
+
         @Test("A source that hides its keys, or sends one that is too large, gets an error")
         func lyingSource() throws { try runSteps("lying_source", of: "migration.py") }
 

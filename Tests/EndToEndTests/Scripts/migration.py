@@ -534,4 +534,11 @@ def endless_replies():
     assert "need too much memory" in node.call(f"MIGRATE 127.0.0.1 {port} k 0 20000")
 
 
+def endless_scan():
+    counts = b"# Keyspace\r\ndb0:keys=1,expires=0\r\n"
+    port = start_liar({b"INFO": b"$%d\r\n%s\r\n" % (len(counts), counts), b"SCAN": b"*2\r\n$1\r\n7\r\n*0\r\n"})
+    done = a2(f"snapshot import-rdb redis://127.0.0.1:{port} -o endless.a2s", 30)
+    assert done.returncode == 1 and "SCAN has not ended" in done.stderr and not os.path.exists("endless.a2s"), done
+
+
 run(globals())

@@ -10,9 +10,16 @@ import A2RESPClient
 public final class KeyFetcher {
     public let connection: Connection
     private var selected = 0
+    /// The pages that the current scan has read, and how many it may read before the keys are counted again.
+    private var pageCount = 0
+    private var pageCountMax = 0
     /// Whether the server has PEXPIRETIME. Without it, deadlines are computed from this machine's clock, and are not
     /// exact.
     public let hasExpireTime: Bool
+
+    /// The pages that a scan may take beyond one for each key. They allow for a table that is nearly empty, and for
+    /// keys that INFO does not count.
+    private static let sparePageCount = 10_000
 
     public struct Dump: Equatable {
         public let payload: [UInt8]
@@ -71,6 +78,7 @@ public final class KeyFetcher {
         -> [[UInt8]]
     {
         try select(database)
+        try countPage(of: database, isFirst: cursor == "0")
         let match = pattern.map { [Array("MATCH".utf8), $0] } ?? []
         let reply = try connection.reply(to: [[UInt8]](words: "SCAN", cursor ?? "0", "COUNT", "256") + match)
         guard let parts = reply.elements, parts.count == 2, let next = parts[0].text,
@@ -78,6 +86,20 @@ public final class KeyFetcher {
         else { throw .malformedReply("\(connection.endpoint): unexpected reply to SCAN") }
         cursor = next == "0" ? nil : next
         return names
+    }
+
+    /// Fails if the scan has taken more pages than the database's keys explain. Its cursors would not reveal an endless
+    /// scan, because they need not repeat. The keys are counted at the start, since the caller may delete them, and
+    /// again at the limit, since the database may grow.
+    private func countPage(of database: Int, isFirst: Bool) throws(ClientError) {
+        pageCount = isFirst ? 1 : pageCount + 1
+        if pageCount <= pageCountMax, !isFirst { return }
+        let keyCount = try keyCounts().first { $0.database == database }?.keys ?? 0
+        pageCountMax = Self.sparePageCount + keyCount
+        if pageCount <= pageCountMax { return }
+        throw .refused(
+            "\(connection.endpoint) has \(keyCount) keys in database \(database), but its SCAN has not ended after "
+                + "\(pageCount - 1) calls. Use the server's own address, or a dump file")
     }
 
     /// The DUMP payload and the deadline of each key, in the order of `names`; nil for a key that does not exist.

@@ -86,23 +86,22 @@ final class ReturnCopier {
         }
         let map = encoder.commands.databases
         if map.isWhole, (try? ask(.init(words: "FLUSHALL", "SYNC"))) != nil { return }
-        let filled = try KeyFetcher(connection).keyCounts().map(\.database)
+        let fetcher = try KeyFetcher(connection)
+        let filled = try fetcher.keyCounts().map(\.database)
         for database in Set(filled + [0]).sorted() where map.target(of: database) != nil {
             _ = try ask(.init(words: "SELECT", "\(database)"))
             if (try? ask(.init(words: "FLUSHDB", "ASYNC"))) != nil { continue }
             for index in try connection.call("FT._LIST").elements?.compactMap(\.bytes) ?? [] where database == 0 {
                 _ = try ask([Array("FT.DROPINDEX".utf8), index])
             }
-            var cursor = Array("0".utf8)
-            repeat {
-                let page = try ask([Array("SCAN".utf8), cursor] + .init(words: "COUNT", "1000")).elements ?? []
-                cursor = page.first?.bytes ?? Array("0".utf8)
-                let deletions = page.last?.elements?.compactMap(\.bytes).map { [Array("DEL".utf8), $0] } ?? []
+            var cursor: String? = "0"
+            while cursor != nil {
+                let deletions = try fetcher.scan(database, &cursor).map { [Array("DEL".utf8), $0] }
                 let replies = try connection.pipeline(deletions, timeoutMilliseconds: Self.replyMilliseconds)
                 if let error = replies.lazy.compactMap(\.errorText).first {
                     throw FollowFailure.stop("\(connection.endpoint) cannot be emptied: \(error)")
                 }
-            } while cursor != Array("0".utf8)
+            }
         }
         _ = try ask(.init(words: "SELECT", "0"))
     }
