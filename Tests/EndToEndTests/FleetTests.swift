@@ -11,7 +11,8 @@ extension EndToEnd {
         @Test(
             "Certificates keep working as a cluster ages",
             arguments: [
-                "long_lineage", "expired_while_away", "rotation_after_expiry", "expired_authority", "expiry_metric",
+                "long_lineage", "expired_while_away", "rotation_after_expiry", "expiry_in_overlap",
+                "expired_authority", "expiry_metric",
             ])
         func ageing(name: String) throws { try runSteps(name, of: "fleet.py") }
 

@@ -36,6 +36,9 @@ public struct Issuer {
 
     public var pem: String { String(decoding: key.pem + chain.flatMap(\.pem), as: UTF8.self) }
 
+    /// The time until the first certificate of the chain expires, the bridge included. Negative afterwards.
+    public var secondsLeft: Int { chain.map(\.secondsLeft).min() ?? certificate.secondsLeft }
+
     /// The issuer of an invited node. Once the chain is long, that is a copy of this one. A copy grants no more than a
     /// new issuer would, because each may sign any name until the next rotation.
     public func issuerForJoiner() throws(TLSFailure) -> Issuer {
@@ -51,10 +54,9 @@ public struct Issuer {
         return (String(decoding: serverKey.pem, as: UTF8.self), ([server] + chain).map(\.text).joined())
     }
 
-    /// Continues the chain from `root` to the root of `former`, so that clients may trust either. Does nothing if
-    /// the former chain has expired, because no client could verify it.
+    /// Continues the chain from `root` to the root of `former`, so that clients may trust either. Only the former CA
+    /// signs the new one, so the bridge gives a former key no power over clients that trust only `root`.
     public mutating func bridge(from root: Certificate, to former: Issuer) throws(TLSFailure) {
-        guard former.chain.allSatisfy({ $0.secondsLeft > 0 }) else { return }
         chain.append(try Certificate(crossSigning: root, days: Self.days, by: (former.certificate, former.key)))
         chain += former.chain
     }

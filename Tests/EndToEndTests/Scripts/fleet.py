@@ -144,15 +144,15 @@ def long_lineage():
     assert text(last, "node.crt").count("BEGIN CERTIFICATE") == 7 and accepts(last, trusted)
 
 
-def expire(path, key, signer, signer_key):
-    """Replaces a certificate with one that has expired, for the same name and key."""
+def expire(path, key, signer, signer_key, end=1577923200):
+    """Replaces a certificate with one for the same name and key that expires at a Unix time, by default long ago."""
     write("ca.conf", "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\n"
           "default_md=sha256\ncopy_extensions=copy\npolicy=any\n[any]\ncommonName=supplied\n")
     write("index", "")
     subprocess.run(
         f"openssl x509 -x509toreq -in {path} -key {key} -copy_extensions copy -out request && "
         f"openssl ca -batch -notext -config ca.conf -in request -cert {signer} -keyfile {signer_key} "
-        f"-startdate 200101000000Z -enddate 200102000000Z -out expired.crt && cp expired.crt {path}",
+        f"-startdate 200101000000Z -enddate {time.strftime('%y%m%d%H%M%SZ', time.gmtime(end))} -out expired.crt && cp expired.crt {path}",
         shell=True, check=True, capture_output=True)
 
 
@@ -166,13 +166,28 @@ def expired_while_away():
     until(lambda: accepts(us, login(eu)))
 
 
+def rotate_expiring(eu, end):
+    """Rotates the certificates of a node whose CA expires at this Unix time."""
+    key = write("issuer.key", "".join(text(eu, "issuer.pem").partition("END PRIVATE KEY-----\n")[:2]))
+    expire(eu.files + "/issuer.pem", key, "certificates/ca.crt", "certificates/ca.key", end)
+    write(eu.files + "/issuer.pem", open(key).read() + text(eu, "issuer.pem"))
+    eu("a2 cluster rotate certificates --insecure")
+
+
+def expiry_in_overlap():
+    """The bridge stays for as long as it is valid, and no longer."""
+    (eu,) = cluster("eu")
+    end = time.time() + 5
+    rotate_expiring(eu, end)
+    assert text(eu, "node.crt").count("BEGIN CERTIFICATE") == 4 or time.time() > end - 2
+    until(lambda: text(eu, "node.crt").count("BEGIN CERTIFICATE") == 2, 20)
+    until(lambda: accepts(eu, login(eu)) and "certificate-expired" not in eu("a2 console A2.HEALTH"))
+
+
 def rotation_after_expiry():
     """The overlap of a rotation does not keep an expired authority in the chain."""
     (eu,) = cluster("eu")
-    key = write("issuer.key", "".join(text(eu, "issuer.pem").partition("END PRIVATE KEY-----\n")[:2]))
-    expire(eu.files + "/issuer.pem", key, "certificates/ca.crt", "certificates/ca.key")
-    write(eu.files + "/issuer.pem", open(key).read() + text(eu, "issuer.pem"))
-    eu("a2 cluster rotate certificates --insecure")
+    rotate_expiring(eu, time.time() - 60)
     assert text(eu, "node.crt").count("BEGIN CERTIFICATE") == 2
     until(lambda: accepts(eu, login(eu)) and "certificate-expired" not in eu("a2 console A2.HEALTH"))
 

@@ -80,6 +80,12 @@ struct CertificateFiles {
         try install(issuer)
     }
 
+    /// When the first CA of the installed chain expires.
+    func chainEndUnixMilliseconds() throws -> Int64 {
+        let issuer = try Issuer(pem: Files.read(issuerPath).text)
+        return SystemClock.wallMilliseconds + Int64(issuer.secondsLeft) * 1000
+    }
+
     func endOverlap() throws {
         let root = try Certificate(file: authorityPath)
         var issuer = try Issuer(pem: Files.read(issuerPath).text)

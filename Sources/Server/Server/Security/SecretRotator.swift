@@ -60,6 +60,12 @@ struct SecretRotator {
             }
             state.overlapEndUnixMilliseconds = rotation.overlapEndUnixMilliseconds
             try replace(secret, at: path, with: new, &state)
+            // The overlap ends when the former chain expires. No client can use the bridge then, and it would keep the
+            // node's own chain expired.
+            if secret == .certificates {
+                state.overlapEndUnixMilliseconds = min(
+                    rotation.overlapEndUnixMilliseconds, try CertificateFiles(node.settings).chainEndUnixMilliseconds())
+            }
             state.digest = digest
             try state.save()
             hasChanged = true

@@ -42,7 +42,9 @@ enum RotateVerb {
             "Rotated", tool, details: ["secret": .text(secret.rawValue), "overlap-end-ms": .integer(end)])
         if tool.isJSON || !change.hasSucceeded { return status }
         let name = secret == .certificates ? "ca.crt" : secret.rawValue
-        tool.print("The former \(name) " + (overlap > .zero ? "works until \(TimeText.utc(end))." : "no longer works."))
+        let until =
+            "works until \(TimeText.utc(end))" + (secret == .certificates ? ", unless it expires earlier." : ".")
+        tool.print("The former \(name) " + (overlap > .zero ? until : "no longer works."))
         if secret != .peerSecret {
             let place = tool.value("output") ?? "the file \(name) in the configuration directory of any node"
             tool.print("Applications need the new \(name). Copy it from \(place).")
