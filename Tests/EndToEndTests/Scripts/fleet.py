@@ -140,8 +140,21 @@ def long_lineage():
         last(inviter(f"a2 cluster add n{number} -q"))
         last(f"a2 cluster remove {inviter.name} --yes --keep-secrets")
     assert text(last, "node.crt").count("BEGIN CERTIFICATE") == 5 and accepts(last, trusted)
+    # The removed inviter has the same CA key as the last node. It may present any certificate that it has seen.
+    shutil.copy(inviter.files + "/issuer.pem", "leaked.pem")
+    assert text(inviter, "issuer.pem") == text(last, "issuer.pem")
+    subprocess.run("openssl req -x509 -new -key certificates/localhost.key -subj /CN=forged -CA leaked.pem -out forged.crt",
+                   shell=True, check=True, capture_output=True)
+
+    def is_fooled(authorities):
+        write("seen.pem", open("leaked.pem").read() + text(last, "node.crt")), write("trusted.pem", authorities)
+        return subprocess.run("openssl verify -CAfile trusted.pem -untrusted seen.pem forged.crt".split(), capture_output=True).returncode == 0
+
     last("a2 cluster rotate certificates")
     assert text(last, "node.crt").count("BEGIN CERTIFICATE") == 7 and accepts(last, trusted)
+    assert is_fooled(trusted["ssl_ca_data"]) and not is_fooled(login(last)["ssl_ca_data"])
+    last("a2 cluster rotate certificates --overlap 0")
+    assert not is_fooled(text(last, "ca.crt"))
 
 
 def expire(path, key, signer, signer_key, end=1577923200):
