@@ -21,7 +21,7 @@ extension EndToEnd {
             "Clients work through the cluster before and after a switch",
             arguments: [
                 "sessions", "users", "second_source", "other_databases", "json_output", "lost_keys", "definitions",
-                "losses",
+                "losses", "field_deadlines",
                 "redis_cluster",
                 "sentinel", "missing_events", "missing_evictions", "changing_keys", "without_unblock",
                 "forwarded_scripts",

@@ -345,6 +345,28 @@ def losses():
     expect(Client(source.port)("MGET kept deleted"), [b"3", None])
 
 
+def field_deadlines():
+    """The way back leaves a source alone that cannot hold the TTLs of hash fields."""
+    source = Redis()
+    if source.client.info()["redis_version"] >= "7.4":
+        source = Redis('rename-command HPEXPIREAT ""')
+    move = Move(source.address, 1, PATIENT)
+    client = move.nodes[0].call
+    Client(source.port)("SET old 1")
+    move("--yes --strong 0:s:")
+    client("DEL old")
+    for key in "cart", "s:cart":
+        expect([client(f"HSET {key} f v"), client(f"HEXPIRE {key} 9000 FIELDS 1 f")], [1, [1]])
+    without_clients(source)
+    refusal = move("--back", status=1)
+    assert "TTLs of hash fields, as in cart, s:cart" in refusal, refusal
+    assert source.is_closed and source.client.keys() == [b"old"]
+    expect([client(f"HPERSIST {key} FIELDS 1 f") for key in ("cart", "s:cart")], [[1], [1]])
+    without_clients(source)
+    move("--back")
+    expect(sorted(source.client.keys()), [b"cart", b"s:cart"])
+
+
 def redis_cluster():
     shards = [Redis("cluster-enabled yes", f"cluster-port {free_port()}") for _ in range(2)]
     for number, (shard, slots) in enumerate(zip(shards, ["0 8000", "8001 16383"])):

@@ -36,8 +36,14 @@ final class ReturnCopier {
     private var quotas: Set<WaitedKey> = []
     private var fewestGaps = (count: Int.max, sinceMilliseconds: Int64(0))
     private var refusedDefinitions: [String] = []
+    /// A primary that cannot hold the deadlines of hash fields; nil if all can.
+    private let withoutFieldDeadlines: Endpoint?
+    /// The first few hashes that have such deadlines. Collected only if a primary cannot hold them.
+    private var expiringHashes: Set<WaitedKey> = []
 
     private static let chunkBytes = 256 << 10
+    private static let stepsPerPause = 4096
+    private static let namedHashesMax = 5
     private static let gapPatienceMilliseconds: Int64 = 5000
     private static let replyMilliseconds = 60_000
     /// A primary expires keys by its own clock, so a key that is this close to its deadline may be gone there.
@@ -50,6 +56,10 @@ final class ReturnCopier {
         self.databases = databases
         shards = source.shards
         connections = source.primaries.map(\.connection)
+        // The probe has no arguments, so a server that has the command complains about their number.
+        withoutFieldDeadlines = try source.primaries.map(\.connection).first {
+            try $0.call("HPEXPIREAT").errorText?.hasPrefix("ERR unknown command") == true
+        }?.endpoint
         client = host.client(replaysPrimary: false)
         feed = ChangeFeed { databases.contains($0.database) || $0.database == QuotaLedger.database }
         encoder = KeyEncoder(host.node)
@@ -63,6 +73,7 @@ final class ReturnCopier {
 
     /// Replaces the source's keys.
     func copyAll(progress: (_ keyCount: Int) throws -> Void) throws {
+        try searchFieldDeadlines { try progress(0) }
         for connection in connections { try empty(connection) }
         try copyRecords()
         evictionCounts = try readEvictionCounts()
@@ -74,6 +85,32 @@ final class ReturnCopier {
             }
         }
         try progress(keyCount)
+    }
+
+    /// Throws if a hash has deadlines that the source cannot hold. This walks all keys once more, so that the source
+    /// still has its data when the way back is refused.
+    private func searchFieldDeadlines(pause: () throws -> Void) throws {
+        guard withoutFieldDeadlines != nil else { return }
+        let walk = try NodeFeed(
+            host, changes: ChangeFeed(), databases: encoder.commands.databases, tracksChanges: false)
+        var stepCount = 0
+        try walk.forEachKey(noteFieldDeadlines) { () throws(ReplicaFailure) in
+            stepCount += 1
+            if stepCount % Self.stepsPerPause == 0 { try ReplicaFailure.wrapping { try pause() } }
+        }
+        try requireNoFieldDeadlines()
+    }
+
+    private func noteFieldDeadlines(of fed: FedKey) {
+        guard withoutFieldDeadlines != nil, fed.handle.peekCollection()?.hasFieldDeadlines == true else { return }
+        if expiringHashes.count < Self.namedHashesMax { expiringHashes.insert(fed.key) }
+    }
+
+    private func requireNoFieldDeadlines() throws(FollowFailure) {
+        guard let endpoint = withoutFieldDeadlines, !expiringHashes.isEmpty else { return }
+        throw .stop(
+            "\(endpoint) cannot hold the TTLs of hash fields, as in \(names(of: expiringHashes)): upgrade it to "
+                + "Redis 7.4 or Valkey 9, or remove these TTLs with HPERSIST")
     }
 
     /// Deletes the source's keys in the moved databases. Hosted services often disable the flush commands, so there the
@@ -220,6 +257,7 @@ final class ReturnCopier {
     private func send(_ fed: FedKey) {
         encoder.send(fed)
         noteLosses(of: fed)
+        noteFieldDeadlines(of: fed)
         let slot = Slots.slot(of: fed.handle.name)
         let shard = shards.firstIndex { $0.slots.contains { $0 ~= slot } } ?? 0
         keyCount += 1
@@ -233,6 +271,8 @@ final class ReturnCopier {
     }
 
     private func flush() throws {
+        // A field may have got its deadline since the search.
+        try requireNoFieldDeadlines()
         unflushedBytes = 0
         for connection in connections {
             let replies = try connection.pipeline([], timeoutMilliseconds: Self.replyMilliseconds)
