@@ -250,7 +250,8 @@ public struct QuotaImage {
 
     public init(_ rule: QuotaRule, left: Int64) {
         self.rule = rule
-        self.left = left
+        // A raised limit can take a budget beyond the most that an image may state.
+        self.left = min(left, QuotaRule.tokensMax)
     }
 
     public init?(parts: [[UInt8]]) {
