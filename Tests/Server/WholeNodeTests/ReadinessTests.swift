@@ -189,6 +189,26 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A node lags behind a new member whose first heartbeat has not arrived") func lagBeforeFirstHeartbeat() {
+        simulate(Layout(regions: [1], options: ["ready-lag-seconds=5"])) { cluster in
+            let joiner = cluster.addNode(inRegion: 0)
+            cluster.start(joiner)
+            for _ in 0..<2000 where !joiner.hasLogged("this node accepts writes") { cluster.pass(milliseconds: 1) }
+            var written: Int64 = 0
+            cluster.isolate(cluster[1]) {
+                cluster.awaitReady([joiner])
+                cluster.writeBurst(at: 2)
+                written = cluster.nowMilliseconds
+                cluster.pass(milliseconds: 6000)
+                cluster.narrowPaths(to: 1)
+            }
+            cluster.wait(milliseconds: 10_000) { cluster.isReady(1) ? "the node that lags is ready" : nil }
+            let lag = cluster.lagMilliseconds(of: 1, behind: 2) ?? 0
+            cluster.expect(lag >= cluster.nowMilliseconds - written, "the lag is understated as \(lag) ms")
+            cluster.awaitReady([cluster[1]])
+        }
+    }
+
     @Test("ready-lag-seconds never takes out both of two nodes that lag behind each other") func mutualLag() {
         simulate(Layout(regions: [1, 1], options: ["ready-lag-seconds=2"])) { cluster in
             for id in 1...2 { cluster.narrowPaths(to: id) }

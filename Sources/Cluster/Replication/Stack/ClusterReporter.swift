@@ -201,14 +201,24 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     }
 
     /// This node's lag behind a peer; nil if it is unknown. Before the first heartbeat, it is derived from the peer's
-    /// fence as an earlier run of this node stored it.
+    /// fence as an earlier run of this node stored it. A new member has no fence, and if its heartbeat is overdue, this
+    /// node may lack all of its writes. They are later than the stable cut.
     private func lag(behind peer: Replica, _ now: Moment) -> StreamLag? {
         let start = startMilliseconds ?? now.monotonicMilliseconds
         startMilliseconds = start
         if let lag = network.peer(peer)?.lag { return lag }
-        guard case let fence = replicator.fences[peer], !fence.isZero else { return nil }
-        let age = now.unixMilliseconds - fence.unixMilliseconds
-        return StreamLag(coveredMilliseconds: min(now.monotonicMilliseconds - age, start))
+        func monotonicMilliseconds(of stamp: Stamp) -> Int64 {
+            now.monotonicMilliseconds - (now.unixMilliseconds - stamp.unixMilliseconds)
+        }
+        if case let fence = replicator.fences[peer], !fence.isZero {
+            return StreamLag(coveredMilliseconds: min(monotonicMilliseconds(of: fence), start))
+        }
+        guard network.formation.isMember,
+            let opened = network.downstream(from: peer)?.openedMilliseconds,
+            now.monotonicMilliseconds - opened > returnMilliseconds
+        else { return nil }
+        let cut = replicator.stability.cut
+        return StreamLag(coveredMilliseconds: cut.isZero ? start : min(monotonicMilliseconds(of: cut), opened))
     }
 
     /// Why this node has no link to a member; nil if the reason is unknown, or the member has departed.
