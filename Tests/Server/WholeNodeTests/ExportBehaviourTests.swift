@@ -197,7 +197,7 @@ extension SimulatedCluster {
             cluster.stop(cluster[3])
             cluster.pass(milliseconds: 3000)
             let (isSuccess, output) = cluster.undo("flush")
-            cluster.expect(!isSuccess && output.contains("was interrupted"), output)
+            cluster.expect(!isSuccess && output.contains("has not reached all copies"), output)
             cluster.start(cluster[3])
             cluster.awaitReplication()
             cluster.expect(cluster.undo("flush").0, "the undo fails although all members run")
