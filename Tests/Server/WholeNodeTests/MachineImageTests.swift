@@ -229,7 +229,7 @@ extension SimulatedCluster {
     }
 
     @Test("A distant successor gets its vote although the near voters keep committing") func distantSuccessor() {
-        simulate(Layout(hasKeyspace: true), mutation: ConsensusFaults.ignoresRoundTrip, symptom: "ready") { cluster in
+        simulate(Layout(hasKeyspace: true), mutation: ConsensusFaults.ignoresRoundTrip, symptom: "LOADING") { cluster in
             let voter = cluster.voter(of: 3)
             cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
             cluster.stop(cluster[3])
