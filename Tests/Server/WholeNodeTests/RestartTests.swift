@@ -48,7 +48,8 @@ extension SimulatedCluster {
             cluster.loseTail()
             cluster.cutting(cluster.paths(cluster[1])) {
                 cluster.start(cluster[1])
-                cluster.ask(cluster[1], "PING")
+                // PING fails while writes are rejected, so waiting for it would outlast the recovery.
+                cluster.ask(cluster[1], "ECHO started")
                 cluster.stop(cluster[1])
                 cluster.start(cluster[1])
                 cluster.expectNoFork()
