@@ -97,4 +97,28 @@ import Testing
             #expect((1..<50).allSatisfy { id in gaps.contains { $0.contains(StreamID(0, id)) } != model.contains(id) })
         }
     }
+
+    /// With a linear search for each span or lane, this test takes many minutes.
+    @Test("Stream metadata of a forged size is read and merged quickly", arguments: [true, false])
+    func forgedMetadata(isAscending: Bool) {
+        let count: UInt64 = 200_000
+        var progressBytes = ByteBuffer(capacity: 16)
+        var ledgerBytes = ByteBuffer(capacity: 16)
+        progressBytes.append(varint: 0)
+        StreamLedger().encode(to: &ledgerBytes)
+        for place in 1...count {
+            let number = isAscending ? place : count + 1 - place
+            for part in [0, number, 0, number, 0] { progressBytes.append(varint: part) }
+            for part in [number % 50_000, number] { ledgerBytes.append(varint: part) }
+        }
+        let start = ContinuousClock.now
+        var progress = GroupProgress(progressBytes.view)
+        progress.formUnion(progress)
+        var ledger = StreamLedger(ledgerBytes.view)
+        ledger.formUnion(ledger)
+        #expect(ContinuousClock.now - start < .seconds(20))
+        #expect(progress.handedOut.contains(StreamID(count, 0), lane: 0))
+        #expect(progress.handedOut.spans.count == (isAscending ? Int(count) : 1))
+        #expect(ledger.numbers.count == 50_000 && ledger.number(of: 7) == 150_007)
+    }
 }

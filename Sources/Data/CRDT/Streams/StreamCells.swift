@@ -140,7 +140,7 @@ public struct StreamLedger: StreamCellValue {
     /// The epoch for a new consumer group. It is above the epoch of every destroyed group, because other regions may
     /// still write the progress of those.
     public var nextEpoch: UInt64 = 0
-    /// Per lane, the highest number among its removed entries.
+    /// Per lane, the highest number among its removed entries. Sorted by lane.
     public private(set) var numbers: [(lane: UInt16, number: UInt64)] = []
 
     public init() {}
@@ -151,8 +151,11 @@ public struct StreamLedger: StreamCellValue {
         extraAdded = reader.varint()
         nextEpoch = reader.varint()
         while reader.isValid, !reader.isAtEnd {
-            raise(lane: UInt16(truncatingIfNeeded: reader.varint()), to: reader.varint())
+            numbers.append((UInt16(truncatingIfNeeded: reader.varint()), reader.varint()))
         }
+        // The bytes may list the lanes in any order. Inserting each in its place would take quadratic time.
+        guard numbers.indices.dropFirst().contains(where: { numbers[$0 - 1].lane >= numbers[$0].lane }) else { return }
+        for (lane, number) in exchange(&numbers, with: []).sorted(by: <) { raise(lane: lane, to: number) }
     }
 
     public func encode(to value: inout ByteBuffer) {
@@ -166,7 +169,12 @@ public struct StreamLedger: StreamCellValue {
         }
     }
 
-    public func number(of lane: UInt16) -> UInt64 { numbers.first { $0.lane == lane }?.number ?? 0 }
+    public func number(of lane: UInt16) -> UInt64 {
+        let place = place(of: lane)
+        return place < numbers.count && numbers[place].lane == lane ? numbers[place].number : 0
+    }
+
+    private func place(of lane: UInt16) -> Int { numbers.indices.firstSorted { numbers[$0].lane >= lane } }
 
     /// XINFO's entries-added. It is complete only after `note` has been called with the last entry of each lane.
     public var added: UInt64 { numbers.reduce(extraAdded) { $0 &+ $1.number } }
@@ -185,7 +193,10 @@ public struct StreamLedger: StreamCellValue {
     }
 
     private mutating func raise(lane: UInt16, to number: UInt64) {
-        guard let place = numbers.firstIndex(where: { $0.lane == lane }) else { return numbers.append((lane, number)) }
+        let place = place(of: lane)
+        guard place < numbers.count, numbers[place].lane == lane else {
+            return numbers.insert((lane, number), at: place)
+        }
         numbers[place].number = max(numbers[place].number, number)
     }
 }
@@ -232,6 +243,8 @@ public struct GroupProgress: StreamCellValue {
             let lane = UInt16(truncatingIfNeeded: reader.varint())
             let low = reader.streamID()
             let high = reader.streamID()
+            // Every release writes the spans in order. Inserting others, from a forged RESTORE, would take quadratic time.
+            if let last = handedOut.spans.last, (lane, low) < (last.lane, last.ids.lowerBound) { break }
             if low <= high { handedOut.insert(low...high, lane: lane) }
         }
     }

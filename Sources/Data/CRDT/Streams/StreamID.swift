@@ -61,9 +61,7 @@ public struct StreamSpans: Equatable, Sendable {
     public init() {}
 
     public mutating func insert(_ ids: ClosedRange<StreamID>, lane: UInt16) {
-        let first =
-            spans.firstIndex { $0.lane > lane || $0.lane == lane && ($0.ids.upperBound.next ?? .max) >= ids.lowerBound }
-            ?? spans.count
+        let first = firstPlace(endingAtOrAfter: ids.lowerBound.previous ?? .zero, lane: lane)
         var end = first
         var joined = ids
         while end < spans.count, spans[end].lane == lane, spans[end].ids.lowerBound <= (ids.upperBound.next ?? .max) {
@@ -75,14 +73,20 @@ public struct StreamSpans: Equatable, Sendable {
     }
 
     public func contains(_ id: StreamID, lane: UInt16) -> Bool {
-        spans.contains { $0.lane == lane && $0.ids.contains(id) }
+        let place = firstPlace(endingAtOrAfter: id, lane: lane)
+        return place < spans.count && spans[place].lane == lane && spans[place].ids.contains(id)
+    }
+
+    /// The index of the lane's first span that reaches `id`, or else of the span that would follow it.
+    private func firstPlace(endingAtOrAfter id: StreamID, lane: UInt16) -> Int {
+        spans.indices.firstSorted { (spans[$0].lane, spans[$0].ids.upperBound) >= (lane, id) }
     }
 
     /// The ids of a lane above `floor` that are not in the set.
     public func gaps(lane: UInt16, above floor: StreamID) -> [ClosedRange<StreamID>] {
         var gaps: [ClosedRange<StreamID>] = []
         var covered = floor
-        for span in spans where span.lane == lane {
+        for span in spans[firstPlace(endingAtOrAfter: floor, lane: lane)...].prefix(while: { $0.lane == lane }) {
             if let low = covered.next, let high = span.ids.lowerBound.previous, low <= high { gaps.append(low...high) }
             covered = max(covered, span.ids.upperBound)
         }
