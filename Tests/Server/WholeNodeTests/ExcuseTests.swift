@@ -157,10 +157,6 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
                 Story().withLoss(excuse, of: 1, milliseconds: 500).guarantees.excuse(forLossOf:),
                 Story.call(.spread, after: -500), Story.call(.spread, after: -501),
                 Story.call(.spread, partition: 1, after: -1), Story.call(.spread, .quorum, after: -1))
-        case .deniedQuota:
-            let afterReturn = guarantees.excuseForDeniedRate
-            guarantees.placements[0].lostNodes = [1]
-            return (guarantees.excuseForDeniedRate, [afterReturn])
         case .unknownSigner:
             var signing = Guarantees(Layout(hasSecret: true))
             let withoutHurry = signing.excuseForUnknownSigner

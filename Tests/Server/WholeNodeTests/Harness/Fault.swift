@@ -363,7 +363,6 @@ extension SimulatedCluster {
                 lasting(milliseconds: milliseconds)
                 // Without DEAD, the node's share of a rate is free only after quota-isolation.
                 let saysDead = members.count == 1 || random(below: 2) == 0
-                if !saysDead { guarantees.hasExpelledInDoubt = true }
                 ask(pick(members), "A2.EXPEL \(node.id)" + (saysDead ? " DEAD" : ""))
                 awaitDeparture(of: node)
                 awaitPlacement()

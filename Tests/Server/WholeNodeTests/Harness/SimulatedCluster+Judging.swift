@@ -117,6 +117,26 @@ extension SimulatedCluster {
         }
     }
 
+    /// Does what the finding quotas-denied asks of the operator: declares each node dead that it names and that has
+    /// stopped for good. Returns whether there was one.
+    @discardableResult
+    func cureDeniedQuotas() -> Bool {
+        let health = ClusterHealth(answers: members.map { NodeHealth.all(in: ask($0, "A2.HEALTH"), of: "") })
+        let named = health.findings.filter { $0.code == "quotas-denied" }
+            .flatMap { $0.evidence.split { !$0.isNumber }.compactMap { Int($0) } }
+        let stopped = nodes.filter { !$0.isMember && named.contains($0.id) }
+        guard !stopped.isEmpty else { return false }
+        changingPlacement {
+            disturbing(.crash, stopped) {
+                for node in stopped { client(members[0].id).call("A2.EXPEL \(node.id) DEAD") }
+                lostNodes.removeAll { named.contains($0.id) }
+                stopped.forEach(awaitDeparture)
+                awaitPlacement()
+            }
+        }
+        return true
+    }
+
     /// Every problem that A2.HEALTH reports must end, unless its cause is still there.
     func awaitHealth() {
         var explained: Set<Finding.Code> = []
@@ -131,7 +151,6 @@ extension SimulatedCluster {
         if layout.evictionPolicy != nil, hasMigration {
             explained.formUnion(["move-unfinished", .sourceLost])
         }
-        if guarantees.excuseForDeniedRate != nil { explained.insert("quotas-denied") }
         // This finding stays for five minutes.
         if members.contains(where: { $0.forksOfClones > 0 }) { explained.insert("history-forked") }
         if members.contains(where: { $0.hasLogged("the previous process crashed") }) {
@@ -144,6 +163,7 @@ extension SimulatedCluster {
             let problem = health.findings.first { $0.isProblem && !explained.contains($0.code) }
             // The finding asks for this once the disk has room again.
             if problem?.code == .snapshotFailed { for node in members { client(node.id).call("BGSAVE") } }
+            if problem?.code == "quotas-denied" { cureDeniedQuotas() }
             return problem.map { "\($0.place) reports \($0.code): \($0.evidence)" }
         }
     }

@@ -10,8 +10,8 @@ enum Excuse: String, CaseIterable, Sendable {
     case failedHolder, twoHomes, recentWrite
     // Losses.
     case unsyncedWrites, unsentWrites
-    // Quotas and restores.
-    case deniedQuota, inexactTime, lackingBackup, unknownSigner
+    // Restores.
+    case inexactTime, lackingBackup, unknownSigner
 
     var sentence: String {
         switch self {
@@ -43,8 +43,6 @@ enum Excuse: String, CaseIterable, Sendable {
         case .unsyncedWrites:
             "With the default, everysec, the node can lose its last two seconds of writes, except those that had reached a peer."
         case .unsentWrites: "Writes that had reached a peer are kept, and the replacement fetches them."
-        case .deniedQuota:
-            "A member that is down keeps its tokens until it returns, or until it has been expelled and is known to have stopped."
         case .inexactTime:
             "The time is as exact as the clocks agree; the restore reports a difference of more than 50 ms. "
                 + "Strong keys follow a clock that was set within 20 seconds, and the restore does not report that."

@@ -31,8 +31,6 @@ struct Guarantees {
     /// Whether a node has loaded its data in a hurried replacement or leave, in which the operator takes each step as
     /// soon as a2 allows it.
     var hasReplacedInHurry = false
-    /// Whether a node was expelled without the operator's confirmation that it had stopped.
-    var hasExpelledInDoubt = false
 
     init(_ layout: Layout) { self.layout = layout }
 
@@ -261,13 +259,7 @@ struct Guarantees {
         }?.excuse
     }
 
-    // MARK: Quotas and restores
-
-    /// The excuse, if any, for a rate that admits nothing in the quiet end of a run. By then, only a lost or expelled
-    /// node that may still be running keeps its tokens.
-    var excuseForDeniedRate: Excuse? {
-        placements.last?.lostNodes.isEmpty == false || hasExpelledInDoubt ? .deniedQuota : nil
-    }
+    // MARK: Restores
 
     var excuseForUnknownSigner: Excuse? { layout.hasSecret && hasReplacedInHurry ? .unknownSigner : nil }
 

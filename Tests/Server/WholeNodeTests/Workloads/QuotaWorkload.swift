@@ -37,25 +37,35 @@ final class QuotaWorkload: ClientWorkload {
     }
 
     /// Checks that each rate with a window of at most 12 seconds admits a call at every member, within the recovery
-    /// time plus that window.
+    /// time plus that window. If a stopped node holds the tokens, a finding must name it in that time, and the time
+    /// begins again after the cure.
     func finish() {
-        let start = cluster.nowMilliseconds
+        var start = cluster.nowMilliseconds
         for node in cluster.members {
             let client = JudgedClient([cluster.layout.crdtService], at: node, of: name, on: cluster)
             for key in admissions.indices where (1...12).contains(Self.windowSeconds[key]) {
-                let count = admissions[key].count
-                let end =
-                    max(start + Guarantees.recoveryMilliseconds, cluster.nowMilliseconds)
-                    + 1000 * Self.windowSeconds[key]
-                repeat {
-                    take(from: key, client)
-                    cluster.pass(milliseconds: admissions[key].count == count ? 500 : 0)
-                } while admissions[key].count == count && cluster.nowMilliseconds < end
-                guard admissions[key].count == count else { continue }
-                return cluster.require(
-                    cluster.guarantees.excuseForDeniedRate, for: "quota\(key) admits nothing on node \(node.id)")
+                if admits(key, client, recoveringSince: start) { continue }
+                guard cluster.cureDeniedQuotas() else {
+                    return cluster.expect(
+                        false, "quota\(key) admits nothing on node \(node.id), and no finding says why")
+                }
+                start = cluster.nowMilliseconds
+                cluster.expect(
+                    admits(key, client, recoveringSince: start),
+                    "quota\(key) admits nothing on node \(node.id) after the cure")
             }
         }
+    }
+
+    private func admits(_ key: Int, _ client: JudgedClient, recoveringSince start: Int64) -> Bool {
+        let count = admissions[key].count
+        let end = max(start + Guarantees.recoveryMilliseconds, cluster.nowMilliseconds) + 1000 * Self.windowSeconds[key]
+        repeat {
+            take(from: key, client)
+            if admissions[key].count > count { return true }
+            cluster.pass(milliseconds: 500)
+        } while cluster.nowMilliseconds < end
+        return false
     }
 
     func audit() { cluster.expect(!admissions.joined().isEmpty, "no quota has admitted anything") }
