@@ -1,4 +1,4 @@
-/// Dispatch: the arguments are read by Options, the work is done elsewhere.
+/// The entry point of a2: parses the arguments, and calls the subcommand that they name.
 import A2Admin
 import A2Bench
 import A2Console

@@ -59,14 +59,15 @@ public struct ClockGuard: Sendable {
         Self.sum(max(now.unixMilliseconds, confirmedMilliseconds), limitMilliseconds)
     }
 
-    /// The latest stamp of a peer that is accepted now. Frames with later stamps are held.
+    /// The latest stamp that this node accepts from peers now. Frames with later stamps are held.
     public func latestFollowed(_ now: Moment) -> Stamp {
         let milliseconds = followedMilliseconds(now) - Stamp.epochMilliseconds
         guard milliseconds >= 0 else { return .zero }
         return Stamp(tick: (UInt64(milliseconds) + 1) << Stamp.counterBits - 1, replica: Replica(rawValue: 0)).asCut
     }
 
-    /// Restores a stable cut from before a restart. Every member had applied it, so the clocks had reached that time.
+    /// Counts the time of a stable cut from before a restart as confirmed. Every member had applied the cut, so the
+    /// clocks had reached that time.
     public mutating func confirm(_ cut: Stamp) {
         if !cut.isZero { confirmedMilliseconds = max(confirmedMilliseconds, cut.unixMilliseconds) }
     }
@@ -89,7 +90,8 @@ public struct ClockGuard: Sendable {
         }
     }
 
-    /// Call when the peer is no longer a member. Until then its last sample stays valid: both clocks advance equally.
+    /// Drops the peer's clock sample. Call when the peer is no longer a member. Silence does not make a sample stale:
+    /// both clocks advance equally.
     public mutating func forget(_ replica: Replica) { samples.removeAll { $0.replica == replica } }
 
     /// Judges whether this node may stamp writes now. `leaseUnixMilliseconds` is the time up to which stamps are

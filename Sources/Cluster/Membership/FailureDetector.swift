@@ -22,7 +22,7 @@ public enum PeerCondition: UInt8, Sendable, CaseIterable {
     case stopped
     /// Silent here, but heard by other nodes.
     case unreachable
-    /// No known peer hears it.
+    /// Neither this node nor, by their reports, any other has heard the peer lately.
     case suspect
     /// The peer stayed suspect long enough that it, or another peer, could have refuted that.
     case dead
@@ -171,7 +171,7 @@ public struct FailureDetector: Sendable {
 
     // MARK: Outgoing reports
 
-    /// The reports for a heartbeat, ascending by replica. Twice a second is enough.
+    /// The reports for a heartbeat, ascending by replica. It is enough to send them twice a second.
     public func reports(_ now: Moment) -> [PeerReport] { peers.map { $0.report(now.monotonicMilliseconds) } }
 
     /// The reply to a probe; nil for an unknown replica.
@@ -204,7 +204,7 @@ public struct FailureDetector: Sendable {
 
     // MARK: Timers
 
-    /// Call at least twice a second.
+    /// Judges every peer, and returns the probes to send and the changes of condition. Call at least twice a second.
     public mutating func tick(_ now: Moment) -> [DetectorEvent] {
         let present = now.monotonicMilliseconds
         let gap = present - (exchange(&lastTickMilliseconds, with: present) ?? present)
@@ -225,9 +225,9 @@ public struct FailureDetector: Sendable {
         return events
     }
 
-    /// Decides which nodes are stalled. Missing answers count against peers only if at least as many nodes work,
-    /// because this node may be at fault, or all nodes may be overloaded. A peer's own report of a stall counts
-    /// whenever any node works.
+    /// Decides which nodes are stalled. Peers that do not answer count as stalled only if they do not outnumber the
+    /// working nodes, because this node may be at fault, or all nodes may be overloaded. A peer's own report of a stall
+    /// counts whenever any node works.
     private mutating func judgeProgress(elapsedMilliseconds: Int64, _ present: Int64) {
         disk.idleMilliseconds += elapsedMilliseconds
         let heard = peers.indices.filter { peers[$0].isHeard(present, timing) && peers[$0].condition != .stopped }

@@ -17,14 +17,14 @@ public struct ReplicationSettings: Sendable {
     /// The client port on the same host; 0 if not advertised to peers.
     public var clientPort: UInt16 = 0
     public var entrance: Entrance?
-    /// Dialled at startup; the rest of the cluster is learned from them.
+    /// The configured peers, which are dialled at startup. The rest of the cluster is learned from them.
     public var seeds: [PeerAddress]
     public var demandsEncryption = false
     /// Whether the links to other regions are compressed.
     public var compressesLinks = true
     public var trust: LinkTrust
 
-    /// The highest level that this process reads.
+    /// The highest format level that this process reads.
     public var readableLevel = FormatLevel.released
     public var placement = PlacementOptions()
     public var timing = ReplicationTiming()
@@ -90,11 +90,12 @@ public struct ReplicationTiming: Equatable, Sendable {
 }
 
 public struct ReplicationBounds: Equatable, Sendable {
-    /// Unsent bytes of one link. A slower peer falls out of the backlog and must catch up.
+    /// The limit on the unsent bytes of one link. Further frames wait in the backlog, and a peer that falls out of that
+    /// must catch up.
     public var linkOutputBytesMax = 16 * 1024 * 1024
     /// The size limit of one message of a state transfer.
     public var stateMessageBytesMax = workLimit(256 * 1024, small: 512)
-    /// The minimum number of frames for a lane of a parallel merge. Fewer are not worth waking a thread for.
+    /// The minimum number of frames that a parallel merge gives to one thread. Fewer are not worth waking a thread for.
     public var framesPerLaneMin = workLimit(48, small: 2)
     /// A frame of at least this size is staged in slices. A smaller one is merged in one step of a few milliseconds at
     /// most.

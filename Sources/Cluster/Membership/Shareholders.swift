@@ -20,7 +20,7 @@ public struct Shareholder: Sendable {
     /// The node's quota state, merged over the rows of its current data directory, or over all rows for a departed
     /// node.
     public private(set) var record = MemberShares()
-    /// The node had another data directory before, and has not recorded that loss yet.
+    /// The node had another data directory before, and its present row does not record the loss of that directory yet.
     public let hasUnnotedLoss: Bool
     /// The node left by A2.LEAVE, and its share never had unrecorded spending.
     public let hasLeftInOrder: Bool
@@ -43,8 +43,8 @@ public struct Shareholder: Sendable {
     }
 
     public var replica: Replica? { if case .present(let replica) = presence { replica } else { nil } }
-    /// The node as an owner of tokens. After a data loss it is a new owner without a share in earlier budgets, because
-    /// its former process may have spent tokens without a record.
+    /// The identity under which the node holds quota tokens. After a data loss it has a new one, without a share in
+    /// earlier budgets, because its former process may have spent tokens without a record.
     public var owner: QuotaOwner {
         QuotaOwner(node, life: max(record.forgotMilliseconds, record.restsFromMilliseconds))
     }
@@ -72,8 +72,9 @@ extension MemberTable {
 }
 
 extension [Shareholder] {
-    /// Whether these nodes are all nodes or a majority; a tie goes to the half with the lowest id. A joiner counts in
-    /// the total at once, but votes only when admitted. An expelled node counts in the total until it is retired.
+    /// Whether `nodes` are all shareholders or a majority of them; a tie goes to the half with the lowest id. A joiner
+    /// counts in the total at once, but votes only when admitted. An expelled node counts in the total until it is
+    /// retired.
     public func hasMajority(of nodes: [UInt8]) -> Bool {
         let all = filter { $0.presence != .retired }
         let voices = all.filter { $0.isAdmitted && nodes.contains($0.node) }

@@ -1,8 +1,8 @@
 /// A node's part in creating, opening and dropping strong keyspaces. One loop runs it.
 ///
-/// There is no meta group: a keyspace opens once every member has voted for it in the replicated catalog. A member
-/// votes after all its loops have stopped CRDT commands under the prefix and it has found no key there. So no node ever
-/// takes a strong key for a CRDT key. All times are monotonic milliseconds.
+/// No consensus group manages the catalog: a keyspace opens once every member has voted for it in the replicated
+/// catalog. A member votes after all its loops have stopped CRDT commands under the prefix and it has found no key
+/// there. So no node ever takes a strong key for a CRDT key. All times are monotonic milliseconds.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -13,7 +13,7 @@ import A2NodeState
 import A2RESP
 
 public final class CatalogKeeper {
-    /// `reply` is a status or an error, with its `+` or `-`.
+    /// The reply to a submitted request: a status or an error, with its `+` or `-`.
     public typealias Answer = (ticket: UInt64, reply: String)
 
     /// This node's progress with one entry of the catalog.
@@ -220,7 +220,8 @@ public final class CatalogKeeper {
         return false
     }
 
-    /// Opens or deletes the keyspace's folder, but only once a crash cannot undo the catalog's decision.
+    /// Opens or drops the keyspace on this node, but only once a crash cannot undo the catalog's decision. Then starts
+    /// the recovery of a restored keyspace, and makes the catalog edits that this node owes.
     private func settle(_ entry: KeyspaceCatalog.Entry, _ progress: Progress, mayWrite: Bool, now: Int64) {
         let own = node.id
         let isDurable = isDurable(progress, at: entry.isDropped ? .dropped : .open)
@@ -248,8 +249,8 @@ public final class CatalogKeeper {
     }
 
     /// Decides whether to drop a wish that has stayed undecided. A creator that is down may have opened its wish, and
-    /// decides when it returns. Once it has left the cluster, only a member can still know of an opening, so the wish
-    /// is dropped when every member has said that it knows none.
+    /// decides when it returns. Once the creator has left the cluster, only a member can still know that the wish was
+    /// opened, so the wish is dropped when every member has said that it knows of no opening.
     private func reviewOldWish(_ entry: KeyspaceCatalog.Entry, _ progress: Progress) {
         let own = node.id
         let members = node.memberNodes

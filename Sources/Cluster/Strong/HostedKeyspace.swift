@@ -82,9 +82,9 @@ final class HostedKeyspace {
         max(state.timeMilliseconds, reached.map { $0.timeMilliseconds + steady - $0.steadyMilliseconds } ?? 0)
     }
 
-    /// Updates `reached` from the state's time. It ignores entries that are applied late, such as the last ones of a
-    /// dead owner, or the time of the election would be missing from every TTL. `LogClock` never runs a tenth slower
-    /// than the monotonic clock.
+    /// Updates `reached` from the state's time. Entries that are applied late, such as the last ones of a dead owner,
+    /// are ignored; otherwise the duration of the election would be added to every TTL. An entry counts as late if it
+    /// makes the log's time a tenth slower than the monotonic clock, which `LogClock` never is.
     private func noteTimeOfState(at steady: Int64) {
         if let (time, then) = reached, state.timeMilliseconds - time < (steady - then) * 9 / 10 { return }
         reached = (state.timeMilliseconds, steady)

@@ -256,8 +256,8 @@ struct KeyspaceCreator {
             ? nil : "a cluster has at most \(KeyspaceDefinition.countMax) keyspaces"
     }
 
-    /// Returns why the creation has to wait, if it does. A wish freezes its prefix on all nodes, so none is written that is
-    /// bound to fail.
+    /// Returns why the creation has to wait, if it does. A wish stops the commands under its prefix on all nodes, so no
+    /// wish is written that is bound to fail.
     private func delay(of definition: KeyspaceDefinition, _ live: [KeyspaceCatalog.Entry]) -> String? {
         for entry in live {
             guard let other = entry.definition, other.name == definition.name || other.overlaps(definition) else {

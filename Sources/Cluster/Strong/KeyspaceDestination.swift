@@ -1,7 +1,8 @@
 /// Sends commands to the voters of strong keyspaces.
 ///
-/// A round is one request. Only here may a write be repeated, because the keyspace's log remembers the outcome of each
-/// request slot's last request: see `RequestTracker`. All times are monotonic milliseconds.
+/// Each round of a client's batch is one request. A write may be sent again without running twice, because the
+/// keyspace's log remembers the outcome of each request slot's last write: see `RequestRows`. All times are monotonic
+/// milliseconds.
 import A2Base
 import A2Commands
 import A2Consensus
@@ -27,7 +28,7 @@ public final class KeyspaceDestination: RemoteDestination {
         var completion: (([UInt8]?) -> Void)?
     }
 
-    /// The `KeyspaceMap.epoch` that the loop's clients have followed.
+    /// The last `KeyspaceMap.epoch` that the loop has adopted. Another epoch means that a conversion has taken effect.
     public var followedEpoch = 0
     private let node: Node
     private let loop: Int
@@ -164,7 +165,7 @@ public final class KeyspaceDestination: RemoteDestination {
         vacate(slot, now: now)
     }
 
-    /// Releases the slot's watches, one after the other, and then the slot.
+    /// Asks one owner to drop the slot's watch; its answer leads here again. Frees the slot when no watch is left.
     private func vacate(_ slot: Int, now: Int64) {
         guard let id = slots[slot].watched.popLast() else { return freeSlots.append(slot) }
         var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: slot))

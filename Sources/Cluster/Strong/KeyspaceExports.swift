@@ -24,7 +24,7 @@ struct KeyspaceExports {
         let grant: MemoryGrant
         /// The origin repeats a read whose reply was lost, so the latest piece is kept.
         var latest: (number: Int64, isLast: Bool, parts: [[UInt8]])?
-        /// Nil if a piece was asked for since the last call of `dropIdle`.
+        /// When `dropIdle` first saw the export after its latest request for a piece; nil until then.
         var idleSinceMilliseconds: Int64?
 
         init(id: Int64, on node: Node) {

@@ -79,7 +79,7 @@ final class KeyspaceOwner {
         return summary
     }
 
-    /// Whether the request has to wait for the end of a conversion.
+    /// Whether the request has to wait because the present phase of a conversion holds the keyspace's clients.
     func holds(_ request: StrongRequest) -> Bool {
         request.intent == .run && state.conversion.holdsClients && !faults.contains(.servesWhileFrozen)
             && (request.mayWrite || !faults.contains(.readsWhileFrozen))
@@ -172,7 +172,8 @@ final class KeyspaceOwner {
         return proposal
     }
 
-    /// The owner's share of background work, within a batch. Returns whether more is ready.
+    /// Does one slice of background work within a batch: the steps of a conversion, `KeyspaceState.maintain`, and
+    /// serving the blocked commands that have become ready. Returns whether more work is ready.
     func maintain(sweeps: Bool) -> Bool {
         if state.isClosed { return false }
         converting { transfers.review(runner) }
@@ -278,7 +279,8 @@ final class KeyspaceOwner {
         return runner.run(request, client.id, watch: &client.watch, ballot: ballot)
     }
 
-    /// A read that needs no quorum. It is still held until the state that it saw is committed.
+    /// Queues the answer to a stale read. No quorum has to confirm the owner for such a read, but the answer is still
+    /// held until the state that it saw is committed.
     func answerStaleRead(_ queued: QueuedRequest, _ outcome: Outcome) {
         answers.append((queued.id, outcome.encoded, runner.takeDetails()))
     }
@@ -343,7 +345,7 @@ final class KeyspaceOwner {
         }
     }
 
-    /// Drops the waiters and watches of one link, or of all.
+    /// Drops the waiters, watches and subscriptions to invalidations of one link, or of all links for nil.
     func dropClients(of sender: LinkEnd? = nil) {
         runner.enter(state, scope)
         invalidations.forget(sender)

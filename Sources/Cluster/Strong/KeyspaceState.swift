@@ -117,7 +117,7 @@ public final class KeyspaceState {
         return outcome == .unfinished && node.memory.tier?.room == .available
     }
 
-    /// Waits for the cold values that the frames of an entry change.
+    /// Reads from the tier the values that the frames of an entry change, and waits for them.
     private func fetchColdValues(for frames: LoggedFrames) -> ColdFetch? {
         guard partition.pointee.coldBytes > 0 else { return nil }
         var request = ColdRequest(bytesMax: 64 << 20)
@@ -133,7 +133,7 @@ public final class KeyspaceState {
         context.pointee.access.seconds = UInt32(truncatingIfNeeded: timeMilliseconds / 1000)
     }
 
-    /// Carries out `load`, `finishLoading` and `apply`, and ignores other orders.
+    /// Loads a snapshot (`load`, `finishLoading`) or applies committed entries (`apply`). Ignores other orders.
     public func follow(_ order: RunnerOrder, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
         switch order {
         case .load(let chunk): try chunk.withView { (chunk) throws(ReplayFailure) in try load(chunk, context) }
@@ -215,7 +215,7 @@ public final class KeyspaceState {
         setClock(of: context)
     }
 
-    /// Applies one frame of an entry with this time.
+    /// Sets the log's time to `timeMilliseconds`, the time of an entry, and applies one frame of that entry.
     public func replay(
         _ header: FrameHeader, _ records: ByteView, timeMilliseconds: Int64,
         _ context: UnsafeMutablePointer<ExecutionContext>

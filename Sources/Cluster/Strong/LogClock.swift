@@ -1,8 +1,9 @@
 /// The time that an owner writes into entries, by which keys expire.
 ///
 /// It advances with the monotonic clock, and never falls. The median of the members' wall clocks steers it slowly, so one
-/// wrong clock has no effect. When that median is set, as that of a single node is, the offset to Unix time changes
-/// instead, and every TTL keeps its length. Fewer clocks than a majority of the voters have no effect at all.
+/// wrong clock has no effect. When that median jumps, as when the clock of a single node is set, the offset to Unix
+/// time changes instead, and every TTL keeps its length. Fewer clocks than a majority of the voters have no effect at
+/// all.
 import A2Base
 import A2Membership
 
@@ -99,9 +100,11 @@ struct LogClock {
     /// time.
     static let stepMilliseconds: Int64 = 1000
     private static let steeringDivisor: Int64 = 20
-    /// A single clock that has been ahead for this long is believed, as after a suspension of its machine.
+    /// The log's time jumps forward to a single clock, or to disagreeing clocks, only after lagging for this long. Such
+    /// a lag is real if the machine was suspended.
     private static let distrustMilliseconds: Int64 = 600_000
-    /// A majority is believed after this long, when every clock has been read again. One may just have been corrected.
+    /// The log's time jumps forward to a majority of agreeing clocks after lagging for this long. By then every clock
+    /// has been read again, so the majority does not rest on the old reading of a clock that has been corrected.
     fileprivate static let confirmationMilliseconds: Int64 = 3000
 
     /// Starts at `timeMilliseconds`, which the log is known to have reached, or later if the members' wall clocks

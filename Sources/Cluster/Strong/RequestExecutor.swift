@@ -103,7 +103,8 @@ public final class RequestExecutor {
         return isFound
     }
 
-    /// Waits for the cold values that the requests name, so that their reads overlap. Call after `enter`.
+    /// Reads from the tier, in one request, the values of all keys that the requests name, and waits for them. Call
+    /// after `enter`.
     func fetchColdValues(for requests: [QueuedRequest]) -> ColdFetch? {
         guard let state, state.partition.pointee.coldBytes > 0 else { return nil }
         var cold = ColdRequest(bytesMax: RequestMemory.bytesMin)

@@ -24,7 +24,7 @@ struct RequestRows {
 
     /// How long a row keeps its outcome, in the log's time. This is longer than an origin retries.
     static let keptMilliseconds: Int64 = 60_000
-    /// An outcome larger than this is freed early: its origin acknowledges having received it.
+    /// An outcome larger than this is freed early, when its origin acknowledges having received it.
     static let smallOutcomeBytesMax = 1024
     /// The memory overhead of a row: a slot of the dictionary and the header of an array.
     private static let bytesPerRow = 96

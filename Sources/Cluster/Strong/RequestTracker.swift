@@ -12,7 +12,8 @@ final class RequestTracker {
     enum Progress {
         case blocked(timeoutMilliseconds: Int64, body: [UInt8])
         case answered(StrongReply)
-        /// No outcome came in time. The request is nil if it never left this node.
+        /// The request was given up without an outcome. `sent` is nil if it never left this node, or if it was a stale
+        /// read that was cancelled.
         case unanswered(sent: StrongRequest?)
     }
 
@@ -213,8 +214,8 @@ final class RequestTracker {
         progress.append((finished.request.requestSlot.index, finished.request.keyspace, result))
     }
 
-    /// Keeps trying to cancel a blocking command that was given up, for as long as a row keeps its outcome: the owner
-    /// may still have the waiter, or have popped an element for it.
+    /// Keeps trying to cancel a blocking command that was given up, for half of `RequestRows.keptMilliseconds`: the
+    /// owner may still have the waiter, or have popped an element for it.
     func keepCancelling(_ request: consuming StrongRequest, now: Int64) {
         let requestSlot = request.requestSlot.index
         request.intent = .cancel

@@ -1,4 +1,4 @@
-/// Fault injection: each flag disables one rule of the origin, the runner or the catalog, so that a test can show
+/// Fault injection: each flag disables one rule of strong keyspaces or their conversion, so that a test can show
 /// that the rule is needed.
 
 public struct StrongFaults: OptionSet, Sendable {
@@ -33,7 +33,7 @@ public struct StrongFaults: OptionSet, Sendable {
     public static let skipsBarrier = StrongFaults(rawValue: 1 << 17)
     /// A member reports before its log is synced.
     public static let reportsBeforeSync = StrongFaults(rawValue: 1 << 18)
-    /// PAUSE has no effect.
+    /// A conversion is not aborted when it has held the clients for longer than its option PAUSE allows.
     public static let pausesWithoutLimit = StrongFaults(rawValue: 1 << 19)
     /// A frozen member that gets no answer serves the CRDT keys again.
     public static let thawsAlone = StrongFaults(rawValue: 1 << 20)

@@ -40,8 +40,8 @@ public enum ReceivingThread: Equatable {
 
 /// The result of a request. Rows store its encoding.
 enum Outcome {
-    /// `replies` has one counted RESP reply for each of the first items, possibly for none. The origin sends the others
-    /// again. `restitution` undoes a pop for a client that has gone.
+    /// `replies` has one length-prefixed RESP reply for each item of the request that has run, possibly for none. The
+    /// origin sends the remaining items again. `restitution` undoes a pop for a client that has gone.
     case done(replies: [UInt8], watch: WatchToken? = nil, restitution: [[UInt8]] = [])
     /// Not final: the command waits. A retry has to use `body`, in which XREAD's `$` is resolved.
     case blocked(timeoutMilliseconds: Int64, body: [UInt8])
@@ -51,11 +51,11 @@ enum Outcome {
     /// The request has run, and its replies need too much memory.
     case overflowed
     case needsScripts
-    /// Dropped, because the request slot has a row with this higher number.
+    /// The request was dropped, because its request slot has already used this higher number.
     case outdated(UInt64)
     /// The request has run, so long ago that its row has no reply any more.
     case forgotten
-    /// Not final: the runner is busy with a long script of this kind, or with none.
+    /// Not final: the answer to `probeScript`. The runner is in a long script of this kind; nil if it is in none.
     case busy(ScriptKind?)
     /// Nothing has run, because the keyspace has given its keys back, and they are CRDT keys now.
     case returned

@@ -1,4 +1,4 @@
-/// The request from an origin to a keyspace's voter.
+/// The request that an origin, here the node to which the client is connected, sends to a keyspace's voter.
 ///
 ///     request = 1 keyspace(8) slot number(8) intent(1) flags(1) events(2) minimumIndex trackingGeneration watch
 ///               context migration body
@@ -73,7 +73,8 @@ struct StrongRequest {
     var mayWrite = false
     /// Any voter may answer from a committed state with at least `minimumIndex` entries.
     var allowsStaleState = false
-    /// The origin is at its maxmemory, which applies to the commands that a script calls as to any other.
+    /// The origin's memory is full. The origin cannot see the commands that a script calls, so the owner applies that
+    /// limit to them.
     var isOriginFull = false
     /// The voter may stop after any item once the replies are large or late. The origin then sends the rest as a new request.
     var maySplit = false

@@ -87,7 +87,7 @@ public final class Backlog: @unchecked Sendable {
         set { level.store(newValue.rawValue, ordering: .relaxed) }
     }
 
-    /// Where the next frame will begin.
+    /// Where the next entry will begin.
     public var end: UInt64 { reserved.load(ordering: .acquiring) }
 
     /// The positions whose entries may still be read here.

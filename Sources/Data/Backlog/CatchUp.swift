@@ -2,8 +2,8 @@
 ///
 /// Catch-up uses the backlog if possible, then the log, which has the same entries in the same order, then state
 /// transfer.
-/// The log costs what was written meanwhile, and a state at most the size of the data, so a state is chosen if the log
-/// range is larger than all data.
+/// Reading the log costs what was written meanwhile, and a state transfer at most the size of the data. So a state is
+/// chosen if the log range is larger than both all data and `logBytesAlways`.
 
 public enum CatchUp: Equatable, Sendable {
     case backlog

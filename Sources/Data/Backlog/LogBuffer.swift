@@ -1,4 +1,4 @@
-/// The log's side of the backlog: its read position, and the bodies stored outside the ring.
+/// What the log shares with the backlog's users: its read and durable positions, large bodies and the clock lease.
 ///
 /// Peers may be overrun by the backlog, but the log must not be, or unread entries would be lost. Clients are throttled
 /// long before the ring is full of unread entries; a thread that writes anyway waits here for room.

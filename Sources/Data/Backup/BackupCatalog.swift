@@ -62,7 +62,8 @@ public struct BackupCatalog {
 
     public static func node(of id: String) -> UInt8? { BackupIndex.parts(of: id)?.node }
 
-    /// The backups that an operator means by an id. For one side of a fork, these are all that continue it.
+    /// The backups that an operator means by an id: that backup, and if it is one side of a fork, also all backups that
+    /// continue it. Empty for an unknown id.
     public func ids(meantBy id: String) -> Set<String> {
         guard let cluster = backups.first(where: { $0.id == id })?.clusterID else {
             return damage[id] == nil ? [] : [id]

@@ -12,7 +12,7 @@ public struct BackupClock {
     /// The last values of `takeReading`.
     private var reading: (clockLeadMilliseconds: Int64, uncertaintyMilliseconds: Int64) = (0, 0)
 
-    /// Smaller differences are ordinary, and are not reported.
+    /// Clock differences up to this size are ordinary, so `takeReading` does not report them.
     public static let precisionMilliseconds: Int64 = 50
     private static let agreementMilliseconds: Int64 = 500
     /// How long a jump must last to count as a correction, with and without a second clock that confirms it.

@@ -17,8 +17,8 @@ public struct BackupScope: Equatable, Sendable {
     public var movingPartitions = PartitionSet()
     public var heldKeyspaces: [String] = []
     public var allKeyspaces: [String] = []
-    /// In an observation, all keyspaces that have ever been dropped or released. In a period, those that both began and
-    /// ended in it. The catalog no longer says whether they ever had keys.
+    /// In a scope observed at one instant, all keyspaces that have ever been dropped or released. In the scope of a
+    /// period, those that both began and ended in it. The catalog no longer says whether they ever had keys.
     public var endedKeyspaces: [String] = []
     /// The ids of the cluster's members; empty if the node was not a member itself.
     public var members: [UInt8] = []
@@ -121,7 +121,7 @@ public struct BackupIndex: Sendable {
     /// The backup covers the times after this instant.
     public var startUnixMilliseconds: Int64 { scopes.first?.afterUnixMilliseconds ?? fromUnixMilliseconds }
 
-    /// Whether a node could have given this id.
+    /// Whether `name` has the exact form of a backup's id, CLUSTER-NODE-MILLISECONDS.
     static func isID(_ name: String) -> Bool {
         guard let (node, from) = parts(of: name), let number = UInt128(name.prefix(32), radix: 16) else { return false }
         let digits = String(number, radix: 16)
@@ -159,7 +159,8 @@ public struct BackupIndex: Sendable {
         scopes.removeAll { $0.afterUnixMilliseconds >= time }
     }
 
-    /// Whether these keys can read the backup, and show that its index is unchanged.
+    /// Whether one of `keys` decrypts the backup and matches the HMAC of its index. An unencrypted backup passes only
+    /// if no key is given.
     func isAuthentic(by keys: [KeyPair]) -> Bool {
         do { _ = try key(among: keys) } catch { return false }
         return true
@@ -220,7 +221,7 @@ extension BackupIndex {
         try store.upload("index/\(id)", contents: Array("\(text)\n\(Self.code(of: text, key: nil))\n".utf8))
     }
 
-    /// Nil if the index is damaged, or has another version.
+    /// Nil if the index is damaged, has another version, or does not match its signature.
     init?(decoding contents: [UInt8]) {
         let lines = contents.split(separator: 0x0A).map { String(decoding: $0, as: UTF8.self) }
         guard lines.count == 3, lines[2] == Self.code(of: lines[0] + "\n" + lines[1], key: nil),

@@ -64,7 +64,7 @@ private struct BlockProtection {
     }
 }
 
-/// Reads the files only as fast as the store takes the object.
+/// Compresses, protects and seals files as one object. It reads them only as fast as the object is uploaded.
 final class ObjectEncoder {
     private(set) var byteCount = 0
     private let directory: LiveDirectory

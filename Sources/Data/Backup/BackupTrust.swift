@@ -1,7 +1,7 @@
 /// Checks the signers of the backups of one cluster against each other.
 ///
-/// Every snapshot has the public key of the backups, so that key proves little. But each backup lists the node keys that
-/// its node knew, and no member has ever known the key of a forger.
+/// Anyone who has a snapshot has the public key that encrypts the backups, and could forge a backup with it. But each
+/// backup lists the node keys that its node knew, and no member has ever known the signing key of a forger.
 import A2Base
 
 struct BackupTrust {

@@ -70,7 +70,7 @@ public struct BackupWriter {
         BackupPosition(id: index.id, shipmentCount: index.shipmentCount + (unconfirmed == nil ? 0 : 1))
     }
 
-    /// The removed folders of keyspaces that this backup no longer needs.
+    /// The removed keyspaces whose folders this backup no longer needs.
     public var shippedKeyspaces: [KeyspaceID] { directory.retiredKeyspaces }
 
     /// False once the index is gone or has expired, as after a long outage. The backup must not be continued then.

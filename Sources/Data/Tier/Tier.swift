@@ -1,7 +1,7 @@
 /// The `ColdStore` of a process: a scratch file, a thread that writes and compacts it, and threads that read it.
 ///
-/// The log and the snapshots have every value, so the file need not survive the process. That is also the answer to
-/// damage: the process ends, and its next start fills the file again.
+/// The log and the snapshots have every value, so the file need not survive the process. If the file is damaged, the
+/// process ends, and its next start fills the file again.
 import A2Base
 import A2Keyspace
 import A2OS
@@ -16,7 +16,7 @@ public final class Tier: Sendable {
         public var bytesMax: Int?
         /// The cluster-wide key for fingerprints of values; see `Fingerprint`.
         public var fingerprintKey: (UInt64, UInt64)
-        /// The file does not grow into the last bytes of its file system, which the log may need.
+        /// The file leaves this many bytes of its file system free for the log, but at most a tenth of the file system.
         public var reservedBytes = 0
         public var spillsAll = false
 

@@ -83,7 +83,7 @@ struct TierFile: Sendable {
     private let control: Int32
     private let transfers: Int32
 
-    /// Empties the file that an earlier process has left.
+    /// Creates and locks the file, and empties it if an earlier process has left one.
     init(_ name: String, in directory: String) throws(TierFailure) {
         self.directory = directory
         path = directory + "/" + name

@@ -12,7 +12,7 @@ struct TierRecordPlace: Equatable {
 
     var bytes: Int { Self.headerBytes + payloadBytes }
 
-    /// Whether reading the bytes between the two costs less than another read.
+    /// Whether this record follows `other` so closely that reading the gap costs less than a separate read.
     func isClose(after other: TierRecordPlace) -> Bool { 0...16 << 10 ~= offset - other.offset - other.bytes }
 }
 

@@ -18,8 +18,8 @@ struct TierSpace {
         var isFree = true
         var usedBytes = 0
         var liveBytes = 0
-        /// Counts the uses of the segment, so that a write which the disk has lost cannot pass for the earlier record
-        /// there.
+        /// Counts the uses of the segment, so that after the disk has lost a write, a record from an earlier use cannot
+        /// pass for the new one.
         var generation: UInt32 = 0
         var readerCount = 0
     }

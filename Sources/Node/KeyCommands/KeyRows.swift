@@ -1,4 +1,4 @@
-/// The commands for strings, documents, queries, scripts, connections and keys of any type.
+/// The commands for strings, documents, search, quotas, scripts, transactions, connections and keys of any type.
 import A2Commands
 
 public let keyRows: [[Command]] = [

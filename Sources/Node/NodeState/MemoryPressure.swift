@@ -1,9 +1,10 @@
 /// Keeps the resident memory of the process below `memory-limit`, whatever uses it.
 ///
-/// The shares bound each consumer, but not their sum, and not what the allocators waste. So the process measures itself.
-/// All that is not data lowers the *ceiling* of the data, at which a node evicts, spills or refuses as at `maxmemory`.
-/// That acts only as fast as freed memory returns to the system, so near the limit writes and merges wait for a moment.
-/// If the process grows all the same, it takes no more data at all, whatever its eviction policy.
+/// The shares bound each consumer, but not their sum, and not what the allocators waste. So the process measures
+/// itself. All that is not data lowers the *ceiling* of the data, at which a node evicts, spills or refuses as at
+/// `maxmemory`. Lowering the ceiling helps only as fast as freed memory returns to the system, so near the limit writes
+/// and merges wait for a moment. If the process grows all the same, it takes no more data at all, whatever its eviction
+/// policy.
 import A2Base
 import A2Options
 import Synchronization
@@ -36,8 +37,8 @@ public struct MemoryPressure {
         /// Holding writes has not brought the resident memory below `residentBytes`, so only a further growth makes
         /// writes wait again.
         case short(residentBytes: Int)
-        /// A third of the reserve is used. Waiting longer would break the peer links, so writes that add data are
-        /// refused instead.
+        /// After the wait, the process still uses more than a third of the reserve between `residentBytesMax` and its
+        /// limit. Waiting longer would break the peer links, so writes that add data are refused instead.
         case full
     }
 

@@ -84,11 +84,12 @@ public struct ProcessInterface: Sendable {
     public var wallMicroseconds: @Sendable () -> Int64 = { 0 }
     /// The current time of the monotonic clock.
     public var steadyMilliseconds: @Sendable () -> Int64 = { 0 }
-    /// Validates a CONFIG SET before it takes effect, given the new settings and the changed options. Nil accepts it.
+    /// Validates a CONFIG SET or a reload of the file before it takes effect, given the new settings and the changed
+    /// options. Nil accepts the change.
     public var objection: @Sendable (Settings, [Option]) -> ChangeError? = { _, _ in nil }
-    /// Called after CONFIG SET with the new settings and the changed options.
+    /// Called after CONFIG SET or a reload of the file, with the new settings and the changed options.
     public var onConfigurationChange: @Sendable (Settings, [Option]) -> Void = { _, _ in }
-    /// Called after REPLICAOF, on any node of the cluster.
+    /// Called on each node when the Redis server to follow, or the state of a migration, has changed.
     public var onSourceChange: @Sendable () -> Void = {}
     /// Called when the `ClusterRecords` have changed, with their partition locked.
     public var onRecordsChange: @Sendable () -> Void = {}

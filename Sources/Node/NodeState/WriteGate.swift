@@ -1,6 +1,7 @@
 /// The reasons for which a node rejects writes while it still serves reads.
 ///
-/// Each reason is set and cleared by its owner alone, so no part of the node can open the gate for another.
+/// Each reason is set and cleared by only one part of the node, named below as its owner. So no part can allow writes
+/// that another part still rejects.
 
 public struct WriteGate: Sendable, Equatable {
     /// Clients see the first reason that holds.

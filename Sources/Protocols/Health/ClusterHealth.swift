@@ -41,7 +41,7 @@ public struct ClusterHealth: Equatable, Sendable {
         "check the firewall, the interface and the MTU of that machine. Your task is to repair the network, and to remove no node"
 
     /// Each node blames its peer for a bad link. If several links are bad and all end at one node, adds a finding that
-    /// blames that node's network.
+    /// blames that node's network, and removes the findings whose advice would then mislead.
     private mutating func blameCommonEnd() {
         let symptoms = findings.filter(\.code.isOfPair)
         let links = Set(symptoms.flatMap { symptom in symptom.nodes.map { Set([$0, symptom.subject]) } })

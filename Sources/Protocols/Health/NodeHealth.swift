@@ -15,7 +15,8 @@ public struct NodeHealth: Equatable, Sendable {
     public var remarks: [Finding] = []
     /// The settings that should be the same on all nodes.
     public var settings: [String: String] = [:]
-    /// The load of the last seconds, for the status page.
+    /// Named numbers: the load of the last seconds for the status page, and facts that peers act on, such as the start
+    /// time of the process and its free memory.
     public var figures: [String: Int64] = [:]
 
     /// The most entries in each list of a report: enough for a finding on every member and keyspace.

@@ -10,7 +10,8 @@ public enum DumpPayload {
     public static let versionWritten: UInt16 = 10
     /// The version written for a hash with field deadlines.
     public static let versionOfFieldDeadlines: UInt16 = 12
-    /// The version written for a stream with the state of XNACK or idempotent XADD, and the type of such a stream.
+    /// The version written for a stream with the state of XNACK or idempotent XADD. The next constant is the type byte
+    /// of such a stream.
     public static let versionOfReleasedEntries: UInt16 = 14
     static let typeStreamOfRedis8: UInt8 = 27
     /// Versions from this one on are Valkey's, which numbers the types differently.
@@ -25,7 +26,8 @@ public enum DumpPayload {
         return payload
     }
 
-    /// The payload of a collection without field deadlines, in the oldest version that holds all of it.
+    /// The payload of a collection without field deadlines. It states `versionWritten`, unless it is a stream that
+    /// needs `versionOfReleasedEntries`.
     public static func make(_ type: ValueType, parts count: Int, _ parts: ((ByteView) -> Void) -> Void) -> ByteBuffer {
         var payload = ByteBuffer(capacity: 256)
         RDBCollectionForm.append(type, parts: count, version: Int(versionOfReleasedEntries), to: &payload, parts)

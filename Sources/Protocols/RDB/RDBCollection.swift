@@ -106,8 +106,8 @@ public struct RDBCollectionForm: Sendable {
         }
     }
 
-    /// The form for the type byte of a DUMP payload, which may also be a type that only a2 has. The parts of such a
-    /// type are plain strings.
+    /// The form for the type byte of a DUMP payload, which may also be that of a JSON document, or of a type that only
+    /// a2 has. The parts of a2's own types are plain strings.
     public init?(dumpTag: UInt8, isValkey: Bool) {
         if let form = Self(dumpTag, isValkey: isValkey) {
             self = form

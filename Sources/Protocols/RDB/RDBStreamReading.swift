@@ -1,4 +1,4 @@
-/// Converts an RDB stream (types 15, 19, 21, 26 and 27) to cells. Its entries go into lane 0, which belongs to no replica.
+/// Converts an RDB stream (types 15, 19, 21, 26 and 27) to cells.
 ///
 ///     stream   = nodes (first id, listpack)…, length, top, [first id, highest deleted, added], groups…
 ///     listpack = living, deleted, fields…, 0, then (flags, id less the first, [count, fields and] values, length)…
@@ -14,7 +14,8 @@ struct RDBStreamReader<Failure: Error>: ~Copyable {
     private let readString: (inout ByteBuffer) throws(Failure) -> Void
     private let readBytes: (Int, inout ByteBuffer) throws(Failure) -> Void
     private var ledger = StreamLedger()
-    /// Distinguishes entries with the same id, because two regions may have given one id to two entries.
+    /// The lane of the current entry. It is 0, which belongs to no replica, and rises only for entries that repeat an
+    /// id, because two regions may have given one id to two entries.
     private var lane: UInt16 = 0
     private var isWhole = true
 

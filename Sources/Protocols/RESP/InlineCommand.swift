@@ -6,7 +6,7 @@
 import A2Base
 
 extension ArgumentList {
-    /// The words of a line, copied; nil when a quote is left open or followed by a letter. For the tools.
+    /// The words of a line, copied; nil when a quote is left open, or a closing quote does not end its word.
     public static func words(of line: [UInt8]) -> [[UInt8]]? {
         var list = ArgumentList()
         return line.withView { view in
@@ -15,7 +15,8 @@ extension ArgumentList {
         }
     }
 
-    /// Appends the words of `line` from `offset` on; false when a quote is left open or followed by a letter.
+    /// Appends the words of `line` from `offset` on; false when a quote is left open, or a closing quote does not end
+    /// its word.
     mutating func appendInline(_ line: ByteView, from offset: Int) -> Bool {
         var at = offset
         while true {

@@ -1,8 +1,8 @@
 /// Splitting and quoting of command lines, compatible with redis-cli.
 
 public enum Quoting {
-    /// Splits as redis-cli does: "…" with \n \r \t \b \a \xHH, '…' with \'. Nil when a quote stays open or a letter
-    /// follows a closing one.
+    /// Splits as redis-cli does: "…" with \n \r \t \b \a \xHH, '…' with \'. Nil when a quote stays open or a closing
+    /// quote does not end its word.
     public static func words(of line: String) -> [[UInt8]]? { ArgumentList.words(of: Array(line.utf8)) }
 
     public static func words(of line: [UInt8]) -> [[UInt8]]? { ArgumentList.words(of: line) }

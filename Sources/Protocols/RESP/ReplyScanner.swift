@@ -21,7 +21,8 @@ public struct ReplyScanner {
     private var bulkBytesRead = 0
     /// The first byte of the reply read last.
     public private(set) var type: UInt8 = 0
-    /// The reply read last was a null.
+    /// The reply read last was a null. This is also set for an aggregate that ends with a null, or in RESP3 contains
+    /// one.
     public private(set) var isNull = false
     /// Whether the bulk string has so far matched the argument `expected` of `scan`.
     public private(set) var isAsExpected = true

@@ -1,4 +1,4 @@
-/// A reply as a tree, for the readers of replies: bench, console and tests.
+/// A reply as a tree, for code that reads replies, such as the tools, the gRPC services and a migration.
 import A2Base
 
 public indirect enum ReplyValue: Equatable, Sendable {

@@ -1,4 +1,4 @@
-/// Errors between a tool and a server, each with a message and an exit status.
+/// The errors of a client connection to a server, each with a message and the exit status for a tool.
 import A2OS
 import A2Options
 

@@ -1,4 +1,4 @@
-/// A RESP client connection for the tools: console, bench, snapshot and inspect.
+/// A RESP client connection for the tools, and for a node that follows or migrates a Redis server.
 ///
 /// The socket is non-blocking. `call` waits with a timeout; `send`, `flush` and `receive` never wait and suit the
 /// caller's own poll loop (`descriptor`, `wantsWrite`). Pushes, pub/sub messages and MONITOR lines are kept apart from

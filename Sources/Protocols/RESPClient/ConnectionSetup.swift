@@ -59,8 +59,8 @@ struct ConnectionSetup {
         throw .authentication("\(endpoint): \(error)")
     }
 
-    /// redis-cli only warns on "Client sent AUTH, but no password is set". Here it fails, so that a script does not
-    /// assume it is authenticated.
+    /// Throws if the error rejects the login. redis-cli only warns on "Client sent AUTH, but no password is set". Here
+    /// it fails, so that a script does not assume it is authenticated.
     private func failOnPassword(_ error: String, _ endpoint: Endpoint) throws(ClientError) {
         if error.hasPrefix("WRONGPASS") || error.hasPrefix("NOPERM") || error.contains("AUTH") && error.hasPrefix("ERR")
         {

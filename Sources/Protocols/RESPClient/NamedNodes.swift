@@ -89,7 +89,8 @@ public struct NamedNodes: Sendable {
 
     // MARK: Reading
 
-    /// Reads the configuration that `a2 serve` would use. An unreadable file is ignored; an invalid one is an error.
+    /// Reads the configuration that `a2 serve` would use. An unreadable file is ignored, unless A2_CONFIG names it. An
+    /// invalid file is an error.
     public static func load(_ environment: [String: String] = Environment.all) throws(ClientError) -> NamedNodes {
         let (paths, mustExist) = ConfigurationFile.candidates(flag: nil, environment: environment)
         for path in paths {

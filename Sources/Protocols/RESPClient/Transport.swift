@@ -1,5 +1,7 @@
-/// A socket that carries RESP, with or without TLS. No call waits, not even for the name lookup or the connect: the owner
-/// polls `interest` and applies its own time limits. Any failure closes the transport.
+/// A socket that carries RESP, with or without TLS.
+///
+/// No call waits, not even for the name lookup or the connect: the caller polls `interest` and applies its own time
+/// limits. Any failure closes the transport.
 import A2Base
 import A2OS
 import A2RESP

@@ -64,9 +64,10 @@ public struct MigrationHost: Sendable {
     public let announceWrites: @Sendable () -> Void
     /// Returns when every event loop has finished the commands that it had admitted.
     let awaitLoops: @Sendable () -> Void
-    /// Makes a socket a client of this node that may read all keys.
+    /// Hands a socket to an event loop, which serves it as a client that may read all keys.
     let adoptReader: @Sendable (Int32) -> Void
-    /// Wakes the event loops, and returns the `SourceStatus.generation` that all of them have carried out.
+    /// Returns the lowest `SourceStatus.generation` that any event loop has adopted. A loop adopts one once its
+    /// commands comply with that phase of the migration. Wakes the loops, but does not wait for them.
     public var adoptedMigrationGeneration: @Sendable () -> UInt64 = { 0 }
 
     public init(
@@ -173,7 +174,7 @@ extension DirectClient {
 }
 
 extension PartitionVisit {
-    /// The partition must be `StoredUsers.partition`, with an open draft.
+    /// Sets a field of the `KeyspaceCatalog`. The partition must be `StoredUsers.partition`, with an open draft.
     public func setCatalogField(_ name: [UInt8], to value: [UInt8]) {
         let fields = key(KeyspaceCatalog.key, database: StoredUsers.database).makeCollection(.hash)
         name.withView { name in value.withView { fields?.elementToChange(name).set(.bytes($0)) } }

@@ -32,7 +32,7 @@ public final class ReplicationClient: Sendable {
 
     func noteInput() { lastInput.store(SystemClock.monotonicMilliseconds, ordering: .relaxed) }
 
-    /// Marks the link as killed. Its thread closes the socket before it would use it again.
+    /// Marks the link as killed. The link's own thread notices the mark and closes the socket.
     public func kill() { killed.store(true, ordering: .relaxed) }
 
     var isKilled: Bool { killed.load(ordering: .relaxed) }

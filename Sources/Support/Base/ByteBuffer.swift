@@ -1,7 +1,7 @@
 /// An owned, growable byte buffer with a read position and a write position.
 ///
 /// Used for query buffers, reply buffers and record scratch space. It grows by doubling and shrinks only on request.
-/// Views into it are valid until the next append.
+/// Views into it are valid until the next append, `reserve` or `shrink`.
 import A2CIntrinsics
 
 public struct ByteBuffer: ~Copyable {

@@ -1,4 +1,4 @@
-/// A moment in the Gregorian calendar, in UTC. The calculations begin a year in March, so that the leap day is its last.
+/// A moment in the Gregorian calendar, in UTC. Internally a year begins in March, so a leap day is its last day.
 public struct CivilTime {
     public let year: Int64
     /// `month` and `day` count from 1.

@@ -23,7 +23,7 @@ public enum HMAC {
         filled { a2_pbkdf2_sha256(secret, Int32(secret.count), salt, Int32(salt.count), Int32(rounds), $0) }
     }
 
-    /// The running time depends on the lengths only, not on the contents.
+    /// Compares two secrets in a time that depends only on their lengths, not on their contents.
     public static func areEqual(_ left: [UInt8], _ right: [UInt8]) -> Bool {
         left.count == right.count && a2_equal_in_constant_time(left, right, left.count)
     }

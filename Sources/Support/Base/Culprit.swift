@@ -5,7 +5,7 @@ public enum Culprit: Hashable, Sendable {
     case key(database: Int, name: [UInt8])
     case keyspace(name: String)
 
-    /// Nil if the option or its value is not one of these.
+    /// Parses the value of skip-write, drop-key or skip-keyspace. Nil for any other option, or an invalid value.
     public init?(option: String, value: String) {
         let parts = value.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
         let number = parts.count == 2 ? UInt8(parts[0]).map(Int.init) : nil
@@ -29,7 +29,7 @@ public enum Culprit: Hashable, Sendable {
         }
     }
 
-    /// One word, which needs no quotes in a shell or a file.
+    /// The value for `option`: one word, which needs no quotes in a shell or a file.
     public var value: String {
         switch self {
         case .write(let partition, let stamp): "\(partition):\(stamp)"

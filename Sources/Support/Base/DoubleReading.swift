@@ -27,7 +27,7 @@ public struct PlainDecimal {
     private var decimals = 0
     private let isNegative: Bool
 
-    /// The highest power of five that has 64 bits.
+    /// The most decimals: 5^27 is the highest power of five that fits in 64 bits.
     private static var decimalsMax: Int { 27 }
     private static let powersOfFive = Array(sequence(first: 1 as UInt64) { $0 &* 5 }.prefix(decimalsMax + 1))
 
@@ -81,7 +81,8 @@ public struct PlainDecimal {
         return Double(quotient | min(remainder, 1)) * Double(bitPattern: UInt64(1023 + exponent) << 52)
     }
 
-    /// Whether its fraction is the shortest that reads as this double, and the nearest of that length. False in a tie.
+    /// Whether this decimal has a fraction and is how its double is printed: no shorter decimal parses to that double,
+    /// and none of the same length is nearer to it. False in a tie.
     public var isShortest: Bool {
         guard decimals > 0, digits % 10 != 0 else { return false }
         // A double keeps any fifteen digits.

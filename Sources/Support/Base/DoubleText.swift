@@ -7,7 +7,7 @@ extension ByteBuffer {
         if value.isNaN { return append("nan") }
         if value.isInfinite { return append(value < 0 ? "-inf" : "inf") }
         if value == 0 { return append(value.sign == .minus ? "-0" : "0") }
-        // Above this, a round trip through Int64 could be inexact.
+        // Print a whole number up to 2^62 as an integer. The bound also keeps the conversion to Int64 from overflowing.
         if value.magnitude <= 4_611_686_018_427_387_904, value == Double(Int64(value)) {
             return append(decimal: Int64(value))
         }

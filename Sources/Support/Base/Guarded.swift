@@ -8,7 +8,7 @@ import Synchronization
 public struct Guarded<Value: ~Copyable>: ~Copyable, Sendable {
     private let mutex: Mutex<Value>
     #if A2_THREAD_SANITIZER
-        /// A stable address that identifies the lock. Never freed, since locks live as long as the process.
+        /// A stable address that identifies the lock. It is never freed, so no later lock gets the same one.
         private nonisolated(unsafe) let token = UnsafeMutableRawPointer.allocate(byteCount: 8, alignment: 8)
     #endif
 

@@ -1,4 +1,4 @@
-/// All limits in one place. They match Redis where Redis has one.
+/// Limits on requests, values, frames and databases that several modules share. Many of them are those of Redis.
 import Synchronization
 
 public enum Limits {

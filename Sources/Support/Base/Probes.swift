@@ -1,4 +1,4 @@
-/// Named marks on rare branches and inside long operations. A simulation can strike a node at one, and a soak lists those
+/// Named marks on rare branches and inside long operations. A simulation can inject a fault at one, and lists those
 /// that it has never reached.
 
 /// Does nothing in a release build. Write the call on one line, because tests find the names in the source text.

@@ -1,4 +1,4 @@
-/// The only source of randomness below the server, seeded so that a run can be replayed.
+/// A seeded generator, so that a run can be replayed. The pure modules use it instead of the kernel's randomness.
 ///
 /// SplitMix64: one add, two multiplies; every seed gives a full-period sequence.
 public struct SeededRandom: RandomNumberGenerator, Sendable {

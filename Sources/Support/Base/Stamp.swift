@@ -47,8 +47,9 @@ extension Replica: CustomStringConvertible {
     public var label: String { isPooled ? "replica \(self)" : "node \(impliedNode)" }
 }
 
-/// A write's HLC timestamp and dot, which also gives the last-writer-wins order. Eight bytes: 42 bits of milliseconds
-/// since 2024, a 12-bit counter, and the 10-bit replica, inverted so that the lower replica wins a tie.
+/// A write's hybrid logical timestamp with its author. It identifies the write (as its "dot"), and gives the
+/// last-writer-wins order. Eight bytes: 42 bits of milliseconds since 2024, a 12-bit counter, and the 10-bit replica,
+/// inverted so that the lower replica wins a tie.
 public struct Stamp: Hashable, Comparable, Sendable {
     public let rawValue: UInt64
 
@@ -88,7 +89,7 @@ public struct Stamp: Hashable, Comparable, Sendable {
     @inlinable public var isZero: Bool { rawValue == 0 }
 
     /// The highest stamp that any replica could issue at this tick, so that a comparison with it includes all of the
-    /// tick's writes. This converts a fence into a cut. Zero stays zero.
+    /// tick's writes. The tick alone then decides, whichever replica this stamp has. Zero stays zero.
     @inlinable public var asCut: Stamp { isZero ? self : Stamp(rawValue: rawValue | 1023) }
 
     @inlinable

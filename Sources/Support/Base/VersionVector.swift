@@ -1,6 +1,7 @@
 /// The version vector of one partition: for each replica the highest stamp applied.
 ///
-/// A sorted array, because a cluster has a handful of replicas and the order reaches digests and the wire.
+/// A sorted array, because a cluster has a handful of replicas and digests and messages need the same order on every
+/// node.
 public struct VersionVector: Equatable, Sendable {
     public private(set) var stamps: [Stamp] = []
 

@@ -23,7 +23,8 @@ public enum Gzip {
     }
 
     /// Decompresses `bytes`; nil unless they are valid gzip. If the input is cut off or the contents exceed `bytesMax`,
-    /// the result has only their start, and `isWhole` is false.
+    /// the result has only the start of the contents, and `isWhole` is false. It is also false if more input follows
+    /// the gzip stream.
     public static func decompressed(_ bytes: [UInt8], bytesMax: Int) -> (bytes: [UInt8], isWhole: Bool)? {
         guard bytes.starts(with: [0x1F, 0x8B]) else { return nil }
         var stream = z_stream()

@@ -15,8 +15,9 @@ public final class CrashHandler: @unchecked Sendable {
 
     private nonisolated(unsafe) static var installed: CrashHandler?
 
-    /// The note goes to `path`. If its culprit is the previous one again, the process exits with `repeatedStatus`.
-    /// `commandNames` are in the order of the rows.
+    /// A crash writes a note to `path`, which names the data that the thread was working on. If that is
+    /// `previousCulprit` again, the process exits with `repeatedStatus`. `commandNames` are in the order of the command
+    /// table.
     public init(
         path: String?, previousCulprit: String, repeatedStatus: Int32, commandNames: [String],
         followUp: @escaping FollowUp

@@ -24,7 +24,7 @@ public struct Descriptor: ~Copyable {
     public var isTerminal: Bool { a2_is_terminal(number) != 0 }
 }
 
-/// Whole files, for configuration and secrets. Not for the hot path.
+/// Reads and writes whole files, such as configuration, secrets and reports. Not for the hot path.
 public enum Files {
     public enum Mode: Sendable {
         case append

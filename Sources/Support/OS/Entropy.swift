@@ -1,4 +1,4 @@
-/// Kernel randomness for seeds, incarnations and challenges. All other generators are seeded from it.
+/// Kernel randomness for keys, passwords, tokens and unique ids, and for seeding other generators.
 import A2CLinux
 
 public enum Entropy {

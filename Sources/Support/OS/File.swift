@@ -1,7 +1,7 @@
-/// File operations for Storage: open, positional I/O, preallocation, locking and sync.
+/// Low-level file operations: open, positional I/O, preallocation, locking, sync, directories and memory mapping.
 ///
-/// All use raw descriptors, which the caller must close. Negative results are negated errnos; Storage turns them into
-/// errors that name the file.
+/// All use raw descriptors, which the caller must close. Negative results are negated errnos; the caller turns them
+/// into errors that name the file.
 import A2Base
 import A2CLinux
 import Glibc
@@ -110,8 +110,8 @@ public enum RawFile {
 
     private static let mappedLengths = Guarded<[UInt: Int]>([:])
 
-    /// Releases the pages of all mapped files, for a process near its memory limit. Their readers may be in the middle
-    /// of one long record.
+    /// Releases the pages of all mapped files, for a process near its memory limit. A reader in the middle of one long
+    /// record would not release them soon enough itself.
     public static func releaseAllPages() {
         mappedLengths.withLock { lengths in
             for case (let base?, let length) in lengths.map({ (UnsafePointer<UInt8>(bitPattern: $0.key), $0.value) }) {
@@ -164,8 +164,8 @@ extension Files {
     }
 
     /// Runs `body` with a locked descriptor that appends to a file which only its owner can read. Does nothing on
-    /// failure.
-    /// Another process may rename a new file to the path between opening and locking, and then that file is locked.
+    /// failure. If another process renames a new file to the path between opening and locking, this opens and locks the
+    /// new file instead.
     public static func withAppendLock(_ path: String, _ body: (Int32) -> Void) {
         for _ in 0..<10 {
             let file = Glibc.open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)

@@ -10,7 +10,8 @@ public enum MachineFacts {
         return (Int(facts.f_bavail) * Int(facts.f_frsize), Int(facts.f_blocks) * Int(facts.f_frsize))
     }
 
-    /// Why no file can be created in a directory that has the file `marker`; nil if one can.
+    /// What is wrong with a directory: it has lost its file `marker`, or it is not writable. Nil if neither is the
+    /// case.
     public static func fault(ofDirectory path: String, marker: String) -> String? {
         if simulated != nil { return nil }
         if access(path + "/" + marker, F_OK) != 0, errno == ENOENT { return "was deleted, emptied or unmounted" }
@@ -46,7 +47,7 @@ public enum MachineFacts {
         return Int(clamping: limits.rlim_cur)
     }
 
-    /// For tools that poll. Code that serves clients never sleeps.
+    /// Blocks the calling thread, for tools and background threads that poll or retry.
     public static func pause(milliseconds: UInt32) {
         if let simulated {
             simulated.sleep(microseconds: Int(milliseconds) * 1000)

@@ -1,4 +1,4 @@
-/// Functions of libm that Swift's standard library lacks, for the statistics of the benchmarks.
+/// Functions of libm that Swift's standard library lacks, for the distributions and statistics of the benchmarks.
 import Glibc
 
 public enum Math {

@@ -1,4 +1,4 @@
-/// A directory held by its descriptor: others may write in it, or it must be synced when no file can be opened.
+/// An open directory, for safe access where other users can write, and for a sync at the limit of open files.
 ///
 /// Each call takes one name without a slash, and follows no symbolic link. A check of a path would not be enough,
 /// because a link can take the place of a folder between the check and the use. A simulated disk has no links, and gets

@@ -1,4 +1,4 @@
-/// Process and machine information for INFO's memory, cpu and server sections.
+/// The process and its machine: memory, CPU times, limits, paths, arguments and environment variables.
 import A2CLinux
 import Glibc
 

@@ -1,4 +1,4 @@
-/// Waits for a few descriptors with poll(2), for tools that have no event loop.
+/// Waits for a few descriptors with poll(2), for tools and for server threads that have no `Poller`.
 import A2CLinux
 
 #if canImport(Glibc)

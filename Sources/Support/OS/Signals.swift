@@ -1,4 +1,4 @@
-/// The server's signals, read from a signalfd like any other event.
+/// SIGHUP, SIGINT, SIGUSR1 and SIGTERM, read from a signalfd like any other event.
 ///
 /// Create it in `main` before starting any thread, because threads inherit the signal mask.
 import A2CLinux

@@ -1,4 +1,4 @@
-/// Faults of the machine that only this process sees, so that a test needs neither root nor a compiler to cause them.
+/// A shifted wall clock and a full disk that only this process sees, so that a test can cause them without root.
 import A2CLinux
 
 public enum SimulatedFaults {

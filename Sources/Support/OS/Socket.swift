@@ -1,4 +1,4 @@
-/// TCP socket setup, and the raw calls of the event loops.
+/// The setup of TCP and Unix sockets, and the raw calls of the event loops.
 ///
 /// All sockets are non-blocking and close-on-exec. Hot-path calls take raw descriptors and return a count or a negated
 /// errno (see `Errno`); setup calls throw.

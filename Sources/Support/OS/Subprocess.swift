@@ -4,7 +4,8 @@ import Glibc
 
 public final class Subprocess {
     public enum Lifetime {
-        /// The child is killed when the thread that started it ends, also by SIGKILL. Start it from the main thread.
+        /// The child is killed when the thread that started it ends, even if SIGKILL has ended this process. Start it
+        /// from the main thread.
         case endsWithParent
         case independent
     }
@@ -81,8 +82,8 @@ public final class ScratchDirectory {
             lifetime: .independent)
     }
 
-    /// Makes `file` a link to a new file without a name, so that not even a loss of power leaves its contents behind. If
-    /// the process is short of descriptors, this does nothing.
+    /// Makes `file` a symbolic link to a new file without a name, so that not even a loss of power leaves its contents
+    /// behind. If the process is short of descriptors, this does nothing.
     public static func conceal(_ file: String) {
         guard simulated == nil, Files.permissions(file) == nil else { return }
         let descriptor = RawFile.open(file, for: .creating, permissions: 0o600)

@@ -1,4 +1,4 @@
-/// The system clocks. Lower layers never read a clock; they receive the time as an argument.
+/// The system clocks. The pure modules never read a clock; they receive the time as an argument.
 import A2CLinux
 import Glibc
 
@@ -30,7 +30,8 @@ public enum SystemClock {
     @inline(__always)
     public static var monotonicMilliseconds: Int64 { monotonicNanoseconds / 1_000_000 }
 
-    /// The processor's counter: a third of the cost of a clock, for timing single commands. See `TickScale`.
+    /// A counter for timing single commands; see `TickScale`. On x86-64 it is the processor's, at a third of the cost
+    /// of a clock. Elsewhere it is the monotonic clock.
     @inline(__always)
     public static var ticks: UInt64 { simulated.map { UInt64($0.monotonicNanoseconds) } ?? a2_ticks() }
 }

@@ -1,4 +1,4 @@
-/// Wakes an event loop from its poller, using an eventfd that is written at most once per sleep.
+/// Wakes an event loop or another waiting thread, using an eventfd that is written at most once per sleep.
 ///
 /// To avoid lost wake-ups, the sender enqueues its message and then signals; the loop clears the wake-up and then
 /// checks for messages.

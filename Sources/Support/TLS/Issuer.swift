@@ -14,7 +14,8 @@ public struct Issuer {
     public static let fileName = "issuer.pem"
     /// The key is on the same machine as what it signs, so a shorter life would add outages but no security.
     private static let days = 3650
-    /// Java accepts ten certificates. A server adds its own to the chain, and a rotation adds two during its overlap.
+    /// Java clients accept a chain of at most ten certificates. A server adds its own to the chain, and a rotation adds
+    /// two during its overlap.
     private static let chainCountMax = 4
 
     /// A new root, or a new intermediate CA below `parent`.
@@ -36,7 +37,8 @@ public struct Issuer {
 
     public var pem: String { String(decoding: key.pem + chain.flatMap(\.pem), as: UTF8.self) }
 
-    /// The time until the first certificate of the chain expires, the bridge included. Negative afterwards.
+    /// The time until the first certificate of the chain expires, including those that `bridge` has added. Negative
+    /// afterwards.
     public var secondsLeft: Int { chain.map(\.secondsLeft).min() ?? certificate.secondsLeft }
 
     /// The issuer of an invited node. Once the chain is long, that is a copy of this one. A copy grants no more than a

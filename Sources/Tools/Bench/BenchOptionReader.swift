@@ -290,7 +290,7 @@ struct BenchOptionReader {
 }
 
 extension BenchOptionReader {
-    /// The servers, from --node, -u, -s, or -h and -p.
+    /// The servers, from --node, -u, -s, or -h and -p. Without these, the default named connection if there is one.
     func targets() throws(ToolFailure) -> [LoadTarget] {
         var targets: [LoadTarget] = []
         if list.isEmpty {
@@ -316,7 +316,7 @@ extension BenchOptionReader {
             usesRESP3: usesRESP3)
     }
 
-    /// "host:port" or a URI; user, password and database from their own flags where it has none.
+    /// Parses "host:port", a URI or the name of a connection. A missing login or database comes from the flags.
     func target(_ text: String) throws(ToolFailure) -> LoadTarget {
         do {
             var endpoint = try Endpoint(node: text)

@@ -4,7 +4,7 @@ import A2RESP
 import A2RESPClient
 import Synchronization
 
-/// The nodes, and which of them answered last.
+/// The nodes, and which of them the next connection tries first.
 final class NodeList: Sendable {
     let endpoints: [Endpoint]
     let connectMilliseconds: Int

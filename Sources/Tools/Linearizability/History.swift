@@ -22,7 +22,7 @@ public enum Operation: Hashable, Sendable {
     case pop
     /// The server puts back an element that it popped for a client that has disconnected, or has got UNCERTAIN.
     case putBack
-    /// Returns all balances. The Lua form does nothing if the balance would become negative.
+    /// Returns all balances. Without `allowsDebt`, does nothing if the balance would become negative.
     case transfer(from: Int, to: Int, amount: Int64, allowsDebt: Bool)
 }
 

@@ -43,7 +43,8 @@ public enum Arrival: String, Sendable, CaseIterable {
     case poisson
 }
 
-/// The share of a plan that one lane of one worker has to send.
+/// The send times of one worker's share of a `RatePlan`. A worker has one schedule for each target, or a single one if
+/// requests are routed by key.
 struct ArrivalSchedule {
     private let steps: [RatePlan.Step]
     private let arrival: Arrival

@@ -1,7 +1,7 @@
 /// A latency histogram like HdrHistogram: three significant digits, from a microsecond up.
 ///
-/// Values that agree in their first three digits share a bucket, so a histogram is a few thousand counts, can be added
-/// to another, and gives any percentile within 0.1%. The layout is HdrHistogram's, so its tools can read the exports.
+/// A bucket spans at most 0.1% of its values, so a histogram is a few thousand counts, can be added to another, and
+/// gives any percentile within 0.1%. The layout is HdrHistogram's, so its tools can read the exports.
 /// The counts array grows as needed, so no value is clamped.
 import A2Base
 
@@ -16,7 +16,7 @@ public struct Histogram: Sendable, Equatable {
     private var smallest = Int64.max
     private var largest: Int64 = 0
 
-    /// The initial range: one minute, which the exported header also states.
+    /// The smallest range that an export declares: one minute. Larger values are recorded too, and extend that range.
     public static let highestTrackableMicroseconds: Int64 = 60_000_000
 
     public init(significantDigits: Int = 3) {

@@ -70,7 +70,7 @@ public struct LoadPlan: Sendable {
     public var mode = LoadMode.closed
     /// The number of clients of all targets together.
     public var clients = 50
-    /// A client has a connection to every target and takes turns.
+    /// Whether each client has a connection to every target. Without `routes`, the client uses them in turn.
     public var takesTurns = false
     /// If set, a client that has a connection to every target uses the one that serves the request's key.
     public var routes: SlotRoutes?
@@ -85,9 +85,10 @@ public struct LoadPlan: Sendable {
     public var seed: UInt64 = 1
     /// Count acknowledged requests by key.
     public var tracksKeys = false
-    /// Keep every interval's histograms, encoded.
+    /// Whether each interval keeps its histograms, for the interval log.
     public var logsHistograms = false
-    /// Lost connections may reconnect. Otherwise the run ends when the last one is lost.
+    /// Whether the run continues however long all connections are down. Otherwise it fails after
+    /// `outageNanosecondsMax`. Lost connections reconnect in either case.
     public var outlastsOutages = false
 
     public var isOpen: Bool { mode.isOpen }
@@ -104,7 +105,7 @@ public struct LoadPlan: Sendable {
 
     /// How long to wait for pending replies after the run ends.
     static let graceNanoseconds: Int64 = 5_000_000_000
-    /// A run ends once it has had no connection for this time.
+    /// A run fails once a worker has had no connection for this time, unless `outlastsOutages` is set.
     static let outageNanosecondsMax: Int64 = 10_000_000_000
 }
 

@@ -52,7 +52,8 @@ extension LoadWorker {
             connections[index].tunnel = CallTunnel(connections[index].socket, connections[index].tls, to: target)
         }
         var prologue = target.prologue
-        // The handshake is over before the first request is timed.
+        // A TLS connection without setup commands sends ECHO, so that the handshake is not timed with the first
+        // request.
         if connections[index].tls != nil, prologue.replies == 0 { prologue = (Array("ECHO 1\r\n".utf8), 1) }
         connections[index].database = target.endpoint.database
         connections[index].prologueLeft = prologue.replies
@@ -139,7 +140,7 @@ extension LoadWorker {
         }
     }
 
-    /// Replaces a connection on purpose.
+    /// Closes a connection and opens a new one, as a run without keep-alive does after each batch.
     func reconnect(_ index: Int) {
         drop(index)
         beginConnecting(index)

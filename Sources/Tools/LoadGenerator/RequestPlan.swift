@@ -267,7 +267,8 @@ struct RequestRenderer: ~Copyable {
         buffer.commit(place - buffer.writable)
     }
 
-    /// Writes the body after room for the longest header, then closes the gap.
+    /// Renders an argument of variable length, and returns the number of bytes written. Its RESP header needs that
+    /// length, so the body is written first, after room for the longest header, and is then moved up to the header.
     private mutating func argument(
         _ command: Command, _ first: Int, _ count: Int, to place: UnsafeMutablePointer<UInt8>
     ) -> Int {

@@ -1,7 +1,7 @@
 /// The state shared by a run's workers and its coordinator: start, stop and results.
 ///
-/// Workers count locally and submit once per interval. Nothing here is touched per request; the number of remaining
-/// requests is updated once per batch.
+/// Workers count locally and submit once per interval. Only a run with a fixed number of requests writes here more
+/// often: it claims them once per batch, or one by one in an open loop.
 import A2Base
 import A2OS
 import A2Options

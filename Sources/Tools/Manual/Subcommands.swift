@@ -35,7 +35,7 @@ extension ParsedArguments {
         switch arguments.first {
         case nil, "-h", "--help": subcommand = Self.subcommand("help")
         case "-V", "--version": subcommand = Self.subcommand("version")
-        case "start": subcommand = Self.subcommand("serve")  // As Atlas calls it.
+        case "start": subcommand = Self.subcommand("serve")  // Its name in Atlas, a system that a2 replaces.
         case let name?:
             guard let known = Subcommand.named(name) else { throw Self.unknown(name) }
             subcommand = known

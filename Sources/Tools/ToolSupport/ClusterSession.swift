@@ -40,7 +40,9 @@ public struct ClusterSession {
         try connection.askPeers().contains { $0.id == member.id && $0.outgoing == .up }
     }
 
-    /// Runs a relayable command. Nil if the member cannot be reached; its own error reply is thrown.
+    /// Runs a command on a member, through A2.RELAY unless it is the connected node. Nil if the relay fails, or if the
+    /// relayed reply is an error other than ERR. Throws on ERR, on a relay denied by ACL, and on any error of the
+    /// connected node.
     public func ask(_ member: Member, _ words: String...) throws -> ReplyValue? {
         let command = words.map { Array($0.utf8) }
         if member == members[0] { return try connection.ask(command, timeoutMilliseconds: 120_000) }

@@ -16,7 +16,7 @@ public struct Tool {
     public var printsText = true
     private let output = Output()
 
-    /// Shared by the copies of a tool.
+    /// Records whether a JSON document has been printed. A class, so that all copies of a `Tool` share it.
     private final class Output {
         var hasDocument = false
     }

@@ -1,7 +1,8 @@
 /// The commands with which a tool reads the value and the size of a key, by the reply to TYPE.
 
 public enum ValueRequests {
-    /// Only this much of a string, list, sorted set or stream is read. Sets and hashes are read whole.
+    /// The limits on reading a string, and a list, sorted set or stream. Sets, hashes and JSON documents are read
+    /// whole.
     static let valueBytesMax = 1 << 20
     public static let elementsMax = 1000
 

@@ -11,11 +11,13 @@ public struct ConsensusSettings: Sendable {
     /// The interval of the owner's reports to all nodes, and of round trip measurements.
     public var reportMilliseconds: Int64 = 500
     public var trafficWindowMilliseconds: Int64 = 5000
-    /// How long a node that is no longer a voter keeps its copy.
+    /// How long a node keeps its copy once it is neither a voter nor a learner. It is also the timeout of a stalled
+    /// snapshot transfer, and the delay before a failed snapshot is tried again.
     public var retentionMilliseconds: Int64 = 10_000
     public var changeTimeoutMilliseconds: Int64 = 30_000
 
-    /// The maximum size of the entries in one message, or in one order to the runner. A single entry may be larger.
+    /// The size at which a batch of entries ends, in a message or in an order to the runner. The last entry of the
+    /// batch may go beyond it.
     public var messageBytes = workLimit(1 << 20, small: 2 << 10)
     /// The maximum size of the entries that one follower has been sent and has not acknowledged.
     public var windowBytes = workLimit(16 << 20, small: 8 << 10)
@@ -50,7 +52,7 @@ public struct ConsensusFaults: OptionSet, Sendable {
     public static let fillsSlots = ConsensusFaults(rawValue: 1 << 6)
     /// The owner commits entries of older ballots by counting their copies.
     public static let commitsBeforeBarrier = ConsensusFaults(rawValue: 1 << 7)
-    /// A follower commits beyond what it has matched with the owner.
+    /// A follower also commits entries of its log that it has not compared with the owner's.
     public static let commitsUnmatched = ConsensusFaults(rawValue: 1 << 8)
     public static let changesVotersAtOnce = ConsensusFaults(rawValue: 1 << 9)
     /// A node that returns under a new voter id reports that it has caught up before it has regained its vote.

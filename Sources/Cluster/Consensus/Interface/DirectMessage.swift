@@ -28,7 +28,7 @@ public enum VotingMessage: Equatable, Sendable {
     case handOver(last: LogPosition, successor: VoterID)
 
     // Repairing a log while there is no owner.
-    /// Asks for `logEnd`. An idle owner resumes its heartbeats instead.
+    /// Asks for `logEnd`. An owner does not answer, but resumes its heartbeats if it is idle.
     case survey
     case logEnd(promised: Ballot, last: LogPosition)
     /// Asks for entries as `fetch` does, but from a node that is no candidate.
@@ -83,12 +83,12 @@ public struct Accept: Equatable, Sendable {
 public struct Accepted: Equatable, Sendable {
     public var ballot: Ballot
     public var voter: VoterID
-    /// If true, the follower has synced the owner's log up to index `end`. If false, the Accept did not fit the
-    /// follower's log, and the owner must send again from the entry after `end`.
+    /// If true, the follower has synced the owner's log up to index `end`. If false, the follower's log lacks the
+    /// Accept's `previous` position, and the owner must send again from the entry after `end`.
     public var fits: Bool
     public var end: Int
     public var round: Int
-    /// The follower could take over now.
+    /// The follower could become the owner now.
     public var isReady: Bool
 }
 

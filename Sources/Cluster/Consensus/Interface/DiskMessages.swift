@@ -2,7 +2,7 @@
 
 public enum LogChange: Equatable, Sendable {
     case promise(Ballot)
-    /// An entry at a used index replaces all entries from there on.
+    /// Appends an entry. If the log already has one at `index`, that entry and all later ones are dropped first.
     case entry(LogItem, index: Int)
     case commit(Int)
     /// The snapshot draft becomes the snapshot. The log entries after the mark's `first` are kept if `keepsLog` is
@@ -49,7 +49,7 @@ public struct DiskRequest: Sendable {
     }
 }
 
-/// The contents of a folder, all of which are durable.
+/// The state that a voter finds in its keyspace's folder when it opens it. All of it is durable.
 public struct StoredVoter: Sendable {
     public var id: VoterID
     public var promised: Ballot

@@ -55,7 +55,7 @@ public enum ConsensusInput: Sendable {
     /// Forwarded to the owner, and answered with `changed`.
     case change(KeyspaceID, KeyspaceChange, ticket: UInt64)
     case runner(KeyspaceID, RunnerReport)
-    /// Send at once, without waiting for a commit.
+    /// Send a request or a reply to a node at once, without waiting for a commit.
     case send(AddressedMessage)
     /// All members, including this node.
     case members([ClusterMember])
@@ -101,7 +101,7 @@ public enum RecoveryOutcome: Sendable {
 
 /// The nodes to which this node sends its clients' requests for one keyspace.
 public struct VoterRoute: Equatable, Sendable {
-    /// Nil while no serving owner is known, or there is no link to it.
+    /// The owner's node. Nil while no serving owner is known, or there is no link to it.
     public var owner: UInt8?
     /// Changes whenever requests that were sent to the owner may have been dropped, even if `owner` is the same.
     public var epoch = 0
@@ -151,12 +151,12 @@ public struct KeyspaceStatus: Equatable, Sendable {
     public var takeovers: Int
     public var handOvers: Int
     public var summary: [UInt8]
-    /// This node cannot write its log, so it does not count towards a commit.
+    /// This node has no disk space for its log, so it does not count towards a commit.
     public var isDiskFull: Bool
     public var isDiskStalled: Bool
     /// Describes damage to this node's files that has not been repaired yet.
     public var damage: String?
-    /// The right under which this process has opened the keyspace.
+    /// Whether this process may vote in the keyspace, and with which promises.
     public var votingRight = VotingRight.granted
     /// This node is still loading the keyspace after opening it, or is waiting to regain the vote that it had under a
     /// former voter id.

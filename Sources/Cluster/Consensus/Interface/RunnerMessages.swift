@@ -31,8 +31,8 @@ public struct Proposal: Sendable {
     public var ballot: Ballot
     /// The payload of the log entry. Empty for a batch that needs no entry.
     public var payload: [UInt8]
-    /// Whether the messages must wait until a quorum has answered a heartbeat round that began after the batch ran,
-    /// which proves that this node was still the owner.
+    /// Whether the replies and notices must wait until a quorum has answered a heartbeat round that began after the
+    /// batch ran, which proves that this node was still the owner.
     public var needsRound: Bool
     /// One reply for each request. The owner also counts the replies by recipient, to measure the traffic of each
     /// region.

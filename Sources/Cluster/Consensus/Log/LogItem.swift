@@ -22,7 +22,8 @@ public struct LogPosition: Equatable, Comparable, Sendable {
 /// One entry.
 public struct LogItem: Equatable, Sendable {
     public enum Content: Equatable, Sendable {
-        /// The first entry of an owner. It commits the entries of earlier owners.
+        /// An entry that changes nothing. A new owner appends one first, to commit the entries of earlier owners. An
+        /// owner also appends one to answer `entryRequest`.
         case barrier
         case payload([UInt8])
         indirect case configuration(Configuration)

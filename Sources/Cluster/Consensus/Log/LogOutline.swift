@@ -61,7 +61,7 @@ public struct LogOutline: Sendable {
     /// Whether `put` accepts this index.
     public func admits(_ index: Int) -> Bool { index >= cacheStart && index <= last.index + 1 }
 
-    /// An entry at a used index replaces all entries from there on.
+    /// Appends an entry. If the log already has one at `index`, that entry and all later ones are dropped first.
     public mutating func put(_ item: LogItem, at index: Int) {
         precondition(admits(index), "entry \(index) in a log of \(cacheStart) to \(last.index)")
         if let replaced = cache[index - cacheStart] {

@@ -106,7 +106,8 @@ final class VoterLog {
     }
 
     /// Continues the log with a fragment that was not sent by an owner, such as entries salvaged after damage. Does
-    /// nothing if it does not fit, or would replace committed entries. Returns whether the log has changed.
+    /// nothing if the fragment shares no position with the log, has a ballot above the promise, or would replace
+    /// committed entries. Returns whether the log has changed.
     func attach(_ fragment: LogFragment) -> Bool {
         let count = fragment.items.count
         guard fragment.previous.index <= last.index, fragment.last.ballot <= promised,

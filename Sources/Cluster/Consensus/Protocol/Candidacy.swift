@@ -39,7 +39,8 @@ final class Candidacy {
         take(LogPromise(voter: log.id, last: log.last, configuration: log.configuration), from: context.node)
     }
 
-    /// Repeats what may have been lost. Prepare also keeps the voters from starting another election.
+    /// Sends Prepare and an overdue fetch again, in case they were lost. Prepare also keeps the voters from starting
+    /// another election.
     func tick() {
         for node in invited { log.send(.prepare(ballot), to: node) }
         if let best, context.now - fetchedMilliseconds > context.patienceMilliseconds(best.node) / 2 { fetch() }
@@ -105,7 +106,8 @@ final class Candidacy {
         fetch()
     }
 
-    /// Part of a large message, or a piece of a snapshot, has come from the holder of the best log.
+    /// Restarts the timeouts. Call when entries, part of a large message, or a piece of a snapshot have come from the
+    /// voter with the best log.
     func noteProgress() {
         progressMilliseconds = context.now
         fetchedMilliseconds = context.now

@@ -1,7 +1,8 @@
 /// W-Paxos for all strong keyspaces of one node: a state machine without sockets, files, clocks or threads.
 ///
-/// The driver (the voting thread, or the simulator) works in turns: `begin`, any number of inputs, then `finish`, whose
-/// output it carries out. Everything that happens in one turn shares its messages and its disk write.
+/// The driver (the voting thread, or the simulator) works in turns: `begin`, any number of inputs, then `finish`, which
+/// returns the messages, disk requests and events for the driver to deliver. Everything that happens in one turn shares
+/// its messages and its disk write.
 import A2Base
 
 public final class ConsensusNode {
@@ -79,14 +80,13 @@ public final class ConsensusNode {
 
     // MARK: Turns
 
-    /// `nowMilliseconds` is monotonic and not negative.
+    /// Starts a turn at the given time. `nowMilliseconds` is monotonic and not negative.
     public func begin(nowMilliseconds: Int64, unixMilliseconds: Int64 = 0) {
         context.now = nowMilliseconds
         self.unixMilliseconds = max(unixMilliseconds, 0)
     }
 
-    /// Sets the election timeout, and sets to five times that the time after which an owner without a quorum steps
-    /// down. Call within a turn.
+    /// Sets the election timeout. An owner without a quorum steps down after five such timeouts. Call within a turn.
     public func setElectionTimeout(milliseconds: Int64) {
         guard milliseconds != context.settings.electionMilliseconds else { return }
         context.settings.electionMilliseconds = milliseconds
@@ -160,8 +160,8 @@ public final class ConsensusNode {
         }
     }
 
-    /// Rebalances the votes and ownership of a few of this node's keyspaces. The interval is random, so that two owners
-    /// rarely act on the same load figures.
+    /// Rebalances the votes and ownership of a few of the keyspaces that this node owns. The interval is random, so
+    /// that two owners rarely act on the same load figures.
     private func balance() {
         let interval = context.settings.trafficWindowMilliseconds
         balanceDueMilliseconds = context.now + interval / 2 + Int64(context.random.below(Int(interval)))
@@ -387,7 +387,7 @@ public final class ConsensusNode {
         }
     }
 
-    /// Bytes have arrived from `node` that do not complete a message yet.
+    /// Call when part of a message has arrived from `node`, so that a large message does not count as silence.
     public func noteProgress(from node: UInt8) {
         guard context.isLinked(node) else { return }
         context.links[Int(node)]?.heardMilliseconds = context.now

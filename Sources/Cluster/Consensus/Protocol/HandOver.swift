@@ -1,5 +1,5 @@
-/// Moves the ownership to another voter without an election or a reload: when the node stops, when its disk fails, at
-/// the operator's request, to follow the traffic, or to balance the load.
+/// Moves the ownership to another voter without an election or a reload: when the node stops, when its disk or
+/// network fails, at the operator's request, to follow the traffic, or to balance the load.
 import A2Base
 
 /// Finds the region that sends most of a keyspace's requests.
@@ -44,7 +44,7 @@ struct TrafficMeter {
 
 final class HandOver {
     private enum State {
-        /// No attempt is made before this time.
+        /// No hand-over is in progress. None begins before this time, unless the node is stopping.
         case idle(untilMilliseconds: Int64)
         case draining(Voter, untilMilliseconds: Int64)
     }

@@ -7,7 +7,7 @@
 private let counterMax = 1 << 59
 
 extension VotingMessage {
-    /// Why the message is impossible by itself; nil if it is not.
+    /// Why no correct node can have sent this message, whatever the receiver's state; nil if one can.
     var defect: String? {
         switch self {
         case .probe, .application, .change, .changeRefused, .survey, .entryRequest: nil

@@ -103,7 +103,8 @@ final class OwnerView {
         context.output.events.append(.route(log.keyspace, route))
     }
 
-    /// The previous choice stays unless another is clearly nearer, because each change makes the origins resend.
+    /// The node with the lowest round trip. `previous` stays unless another is clearly nearer, because each change
+    /// makes the loops send their pending reads again.
     private func nearest(of voters: [Voter], was previous: UInt8?) -> UInt8? {
         func distance(_ node: UInt8) -> Int64 {
             if node == context.node { return -1 }

@@ -131,7 +131,7 @@ final class Ownership {
         return resumedMilliseconds < oldest && !isQuorum(countsSelf: true) { ($0.heardMilliseconds ?? .min) >= oldest }
     }
 
-    /// Sends the log to the voters and to these nodes, and to no others.
+    /// Sets the nodes that receive the log: the other voters and `learners`.
     func replicate(toLearners learners: [UInt8]) {
         let nodes = (log.configuration.voters.map(\.node) + learners).filter { $0 != context.node }
         followers.removeAll { !nodes.contains($0.node) }
@@ -158,7 +158,8 @@ final class Ownership {
 
     // MARK: Proposals
 
-    /// Holds a batch's messages until the log is committed through `index`, and a later round is answered.
+    /// Holds a batch's messages until the log is committed through `index` and, with `needsRound`, a quorum has
+    /// answered a later round.
     func hold(_ proposal: Proposal, through index: Int) {
         let faults = context.faults
         // The current round may have been answered before another owner was elected, and before this batch ran. Only
@@ -212,8 +213,8 @@ final class Ownership {
         guard log.commit < log.last.index else { return }
         // The owner sends entries before its own sync, so its copy counts only as far as it is durable.
         let own = context.faults.contains(.acknowledgementBeforeSync) ? log.last.index : log.durableIndex
-        // Counting commits nothing before this ballot's barrier: an older ballot's entry may still be replaced, however
-        // many copies it has.
+        // Entries before this ballot's barrier are committed only together with it: an older ballot's entry may still
+        // be replaced, however many copies it has.
         var best = max(log.commit, context.faults.contains(.commitsBeforeBarrier) ? 0 : barrierIndex - 1)
         func consider(_ index: Int) {
             guard index > best, isQuorum(countsSelf: own >= index, { $0.matched >= index }) else { return }
@@ -303,7 +304,7 @@ final class Ownership {
         startProbing(follower, after: follower.next - 1)
     }
 
-    /// Stops streaming until the follower confirms that its log fits at `index`.
+    /// Stops streaming until the follower confirms that its log matches the owner's up to `index`.
     private func startProbing(_ follower: FollowerProgress, after index: Int) {
         round += 1
         follower.next = index + 1
@@ -365,7 +366,7 @@ final class Ownership {
         log.send(.snapshotOffer(ballot, mark), to: follower.node)
     }
 
-    /// Whether a live follower is copying the snapshot or old entries, which a new snapshot would take away.
+    /// Whether a live follower is copying the snapshot or old entries, which a new snapshot would delete.
     var isFeedingFromDisk: Bool {
         followers.contains { follower in
             guard let heard = follower.heardMilliseconds, context.isRecent(heard, from: follower.node) else {

@@ -319,7 +319,8 @@ extension Participant {
 
     // MARK: Status
 
-    /// Whether an orderly stop has nothing more to wait for.
+    /// Whether an orderly stop need not wait for this keyspace: no hand-over, or move of a diskless node's vote, is
+    /// pending.
     var hasRetired: Bool {
         switch role {
         case .successor, .predecessor: return false
@@ -335,8 +336,8 @@ extension Participant {
         log.lostEnd.map { "the log is unreadable from entry \(log.last.index + 1) on, and had \($0.index) entries" }
     }
 
-    /// Describes the log that A2.KEYSPACE RECOVER would continue from, and what may be lost. Call when the repair is
-    /// exhausted.
+    /// Describes the log that A2.KEYSPACE RECOVER would continue from, and what may be lost. Call once `PeerRepair` can
+    /// copy no more.
     var recoveryAccount: RecoveryOutcome.Account {
         let last = log.last.index
         let owner = repair?.copiedNode.map { "node \($0)" } ?? "this node"
@@ -375,7 +376,8 @@ extension Participant {
         return report.configuration.contains(log.id) || !report.isConfigurationFinal && log.last.index > 0
     }
 
-    /// Whether this node has a copy that no voter needs, and that nothing is using.
+    /// Whether this node may delete its copy: the owner has long listed it as neither voter nor learner, and nothing is
+    /// using the copy.
     var hasObsoleteCopy: Bool {
         guard log.last.index > 0 || log.lostEnd != nil, case .follower = role, let (report, _) = view.current,
             report.isConfigurationFinal,

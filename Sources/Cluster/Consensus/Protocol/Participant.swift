@@ -14,7 +14,7 @@ final class Participant {
         case predecessor(of: Voter)
     }
 
-    /// The answer that this node owes to the node whose ballot it has promised.
+    /// The state from which this node answers the owner's Accept messages.
     private struct Acknowledgement {
         var node: UInt8
         /// The index up to which this node's log equals the owner's.
@@ -41,10 +41,10 @@ final class Participant {
     var electionMilliseconds: Int64 = 0
     var takeoverCount = 0
     var handOverCount = 0
-    /// Something has happened since the last `flush`.
+    /// The participant has had input, or has been woken, since the last `flush`.
     var needsFlush = true
     var repair: PeerRepair?
-    /// A pending A2.KEYSPACE RECOVER: the id under which this keyspace continues once the repair is exhausted.
+    /// A pending A2.KEYSPACE RECOVER: the id under which this keyspace continues once `repair` can copy no more.
     var recovery: (keyspace: KeyspaceID, isTrial: Bool)?
     /// When this node stops waiting to load the keyspace and get its vote; progress extends it. Nil once the wait has
     /// ended.

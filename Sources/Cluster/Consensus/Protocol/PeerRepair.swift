@@ -1,9 +1,10 @@
 /// Completes a log while no owner sends one: after damage, and before a recovery.
 ///
 /// As in protocol-aware recovery (Alagappan et al., FAST 2018), an entry is identified by its index and ballot, so any
-/// good copy can replace a damaged one. The node copies from the best log in reach, and continues with its own entries
-/// beyond the damage as soon as they fit. So voters that are damaged in different places complete each other's logs.
-/// No committed entry is replaced, because a log with a better last position has them all.
+/// good copy can replace a damaged one. The node copies from the best log in reach, and appends its own readable
+/// entries from beyond the damage as soon as the gap before them is filled. So voters that are damaged in different
+/// places complete each other's logs. No committed entry is replaced, because a log with a better last position has
+/// them all.
 import A2Base
 
 final class PeerRepair {

@@ -1,7 +1,7 @@
 /// The state that all keyspaces of a node share: the time, the links, the members and the output.
 import A2Base
 
-/// The effects of a turn, for the driver to carry out.
+/// The events, disk requests and messages of one turn, which the voting thread or the simulator delivers.
 public struct ConsensusOutput: Sendable {
     public var events: [ConsensusEvent] = []
     public var diskRequests: [DiskRequest] = []

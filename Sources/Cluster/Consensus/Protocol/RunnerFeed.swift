@@ -26,10 +26,11 @@ final class RunnerFeed {
     /// The last entry in the runner's state, as far as its reports have arrived.
     private(set) var position = LogPosition.start
     private(set) var allowsReads = false
-    /// The state has changes that the log lacks, or the log was replaced.
+    /// The runner must rebuild its state, because that has changes which are not committed or which the log lacks, or
+    /// because the log was replaced.
     private(set) var needsReload = false
     private(set) var reloadCount = 0
-    /// Unanswered orders and disk reads.
+    /// The number of unanswered load and apply orders and disk reads.
     private var awaitedCount = 0 {
         didSet { invariant(awaitedCount >= 0, "the runner or the disk has answered without an order") }
     }
@@ -38,7 +39,7 @@ final class RunnerFeed {
     /// The commit index when loading began.
     private var loadTarget = 0
     private var isPaused = false
-    /// The nodes that the last call of `noteVoters` has named.
+    /// The nodes in the last `noteVoters` order to the runner.
     private var voterNodes: [UInt8] = []
 
     init(_ log: VoterLog) { self.log = log }
@@ -88,7 +89,7 @@ final class RunnerFeed {
         order(.serve(ballot))
     }
 
-    /// Call when the voters may have changed.
+    /// Tells the runner the voters' nodes, if they have changed.
     func updateVoters() {
         let voters = log.configuration.current.voters
         if voterNodes.elementsEqual(voters.lazy.map(\.node)) { return }

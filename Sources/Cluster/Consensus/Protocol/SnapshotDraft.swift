@@ -164,7 +164,7 @@ final class SnapshotDraft {
         request(transfer)
     }
 
-    /// Returns whether it was the awaited piece.
+    /// Writes the piece to the draft if it is the awaited one, and returns whether it was.
     func take(_ piece: SnapshotPiece, from node: UInt8) -> Bool {
         guard case .receiving(var transfer) = state, !isWriting, transfer.node == node, transfer.ballot == log.promised,
             piece.snapshotIndex == transfer.mark.first.index, piece.offset == transfer.offset

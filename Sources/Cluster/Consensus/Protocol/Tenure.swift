@@ -34,8 +34,8 @@ final class Tenure {
         reportDueMilliseconds = .min
     }
 
-    /// Runs the owner's periodic work, and makes it idle after a quiet period. `mayRest` allows that: this node's files
-    /// and runner have nothing to do.
+    /// Runs the owner's periodic work, and makes it idle after a quiet period. The owner becomes idle only with
+    /// `mayRest`, which says that this node's files and runner have nothing to do.
     func tick(mayRest: Bool) {
         if isIdle {
             reportDueMilliseconds = min(reportDueMilliseconds, log.context.now)
@@ -53,7 +53,8 @@ final class Tenure {
         reportDueMilliseconds = .min
     }
 
-    /// Returns whether a vote or the ownership has begun to move. Nothing moves while a voter is down.
+    /// Begins to move a vote or the ownership to a node with less load, and returns whether it has. Nothing moves while
+    /// a voter is down.
     func balance() -> Bool {
         isSettled && log.configuration.voters.allSatisfy(ownership.isResponsive)
             && (changes.balance() || handOver.balance())

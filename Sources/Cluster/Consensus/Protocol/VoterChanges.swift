@@ -2,7 +2,7 @@
 ///
 /// New voters first catch up as learners. A joint entry then names the old and the new voters, and once it is committed
 /// a second entry names the new ones alone. Silence never leaves fewer voters: the vote of an overdue member moves to
-/// another node, in its region if possible. A region without a voter has a learner for good.
+/// another node, in its region if possible. Each region without a voter gets a permanent learner.
 import A2Base
 
 final class VoterChanges {
@@ -169,7 +169,8 @@ final class VoterChanges {
         }
     }
 
-    /// Whether the keyspace would still survive each loss of a region that it survives with all its voters alive.
+    /// Whether the vote may move to `heir` in another region: the keyspace must keep its number of voters, and still
+    /// survive each loss of a region that it survives now with all voters alive.
     private func mayCross(from voter: Voter, to heir: Voter) -> Bool {
         move = (voter.node, heir.node)
         defer { move = nil }

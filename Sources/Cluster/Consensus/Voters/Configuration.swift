@@ -71,7 +71,8 @@ public struct VoterSet: Equatable, Sendable {
     }
 }
 
-/// The part of a keyspace's state that the protocol itself reads. It takes effect when it is appended to a log.
+/// A keyspace's voters, and the settings by which voters and owner are chosen. A configuration takes effect when it is
+/// appended to a log.
 public struct Configuration: Equatable, Sendable {
     public var current: VoterSet
     /// The new voters during a change. Every quorum must then hold in both sets.

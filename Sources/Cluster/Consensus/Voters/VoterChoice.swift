@@ -28,7 +28,7 @@ struct VoterChoice {
     let homeRegion: String?
     let load: KeyspaceLoad
 
-    /// Chooses automatically if `nodes` is nil.
+    /// Arranges `nodes` as a voter set, or chooses the voters automatically if `nodes` is nil.
     func voters(named nodes: [UInt8]?) throws(VoterChoiceError) -> VoterSet {
         let set = if let nodes { try named(nodes) } else { try automatic() }
         // Refuse duplicate voter ids. The applicants supply them, and no node could decode a configuration that repeats

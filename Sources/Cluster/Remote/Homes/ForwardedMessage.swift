@@ -1,7 +1,7 @@
 /// The messages between the node that a client has asked, the *origin*, and the home of a partition.
 ///
-/// The messages travel on the link of the origin's loop, in order, and all that follow a lost one are lost too. Nothing is sent
-/// twice, so requests need no numbers: a client has one under way on a link, and gets one reply.
+/// The messages travel on the link of the origin's loop, in order, and all that follow a lost one are lost too. A link
+/// never repeats a message, so requests need no numbers: a client has one under way on a link, and gets one reply.
 ///
 ///     message  = kind(1) id …                   `id` is the origin's client, or a handover
 ///     request  = context extent(1) [partitions] slots body
@@ -40,8 +40,8 @@ public struct ForwardedRequest {
     /// The slot of each item.
     var slots: [UInt16] = []
     var body: [UInt8] = []
-    /// The commands' keys have left a strong keyspace, so the commands are routed again. Such a request never leaves
-    /// its loop, so this is not encoded.
+    /// The commands go through routing again; see `RemoteBatch.Target.routedAgain`. Such a request never leaves its
+    /// loop, so this is not encoded.
     var isRoutedAgain = false
 
     public var clientAddress: [UInt8] { context.address }
@@ -56,7 +56,7 @@ public struct ForwardedReply {
         case needsScripts
         /// The items without a reply have not run, and the node accepts no more.
         case stopping
-        /// Any item may have run.
+        /// The home's reply is lost or overdue, so any item may have run.
         case lost
         /// The replies need too much memory.
         case overflowed

@@ -71,8 +71,8 @@ final class ForwardingClient {
         if let index = writes.firstIndex(where: { $0.link == link }) { writes[index].confirmedCount = count }
     }
 
-    /// Call when the link to a home has closed. `held`: the partitions that the home held last. It dropped the others
-    /// only after their planned holders had all its writes.
+    /// Call when the link to a home has closed. `held`: the partitions that the home held last. Writes to the other
+    /// partitions are safe, because the home dropped those only after their planned holders had all its writes.
     func noteClosed(_ link: LinkEnd, held: PartitionSet) {
         visited.removeAll { $0 == link }
         overdue.removeAll { $0 == link }

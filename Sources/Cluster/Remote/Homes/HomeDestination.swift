@@ -30,7 +30,7 @@ public final class HomeDestination: RemoteDestination {
 
     /// The interval at which a refused batch is sent again, and at which a handover checks the requests under way.
     private static let retryMilliseconds: Int64 = 5
-    /// How long a failing home has to confirm that it has withdrawn a request, once another can take over.
+    /// How long this node waits for a failing home to answer a cancelled request, once another home can take over.
     private static let withdrawalMillisecondsMax: Int64 = 1000
 
     public init(node: Node) { self.node = node }
@@ -263,7 +263,7 @@ public final class HomeDestination: RemoteDestination {
         _ index: Int, of batch: RemoteBatch, to link: LinkEnd, scope: PartitionSet? = nil, _ client: ForwardingClient
     ) {
         if let part = client.parts.firstIndex(where: { $0.link == link }) {
-            // A request has one scope, so this piece waits for the next round.
+            // A request for a set of partitions has a single item, so this piece waits for the next round.
             if scope != nil { return }
             client.parts[part].pieces.append(index)
         } else {
@@ -393,7 +393,8 @@ public final class HomeDestination: RemoteDestination {
         if isRefused { wait(client, now: now) } else { report(.roundEnded, of: client.remote) }
     }
 
-    /// Returns the number of pieces that have run.
+    /// Gives the home's replies to their pieces, and notes the partitions written. Returns the number of pieces that
+    /// have run.
     private func takeReplies(
         _ reply: ForwardedReply, for part: ForwardingClient.Part, of batch: RemoteBatch, _ client: ForwardingClient
     ) -> Int {
@@ -418,7 +419,7 @@ public final class HomeDestination: RemoteDestination {
     }
 
     /// Handles a request whose reply is lost, so that any of its pieces may have run. Writes get UNCERTAIN. A read is
-    /// sent again, unless it could then see a write that follows it in the batch.
+    /// sent again, unless it could then see a write that follows it in the batch; such a read gets CLUSTERDOWN.
     private func lose(_ part: ForwardingClient.Part, of batch: RemoteBatch, _ client: ForwardingClient, now: Int64) {
         var written = PartitionSet()
         for index in part.pieces.reversed() {
@@ -458,7 +459,8 @@ public final class HomeDestination: RemoteDestination {
         adoptRoutes(now: now)
     }
 
-    /// The oldest batch first, so that blocked clients keep their places at the next home.
+    /// The matching clients, the one with the oldest batch first, so that blocked clients keep their places at the next
+    /// home.
     private func sortedClients(where isIncluded: (ForwardingClient) -> Bool) -> [ForwardingClient] {
         clients.values.filter(isIncluded).sorted {
             ($0.batch?.startMilliseconds ?? 0, $0.id) < ($1.batch?.startMilliseconds ?? 0, $1.id)

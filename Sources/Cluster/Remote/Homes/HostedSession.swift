@@ -194,7 +194,7 @@ public final class HostedSession {
         for index in replyEnds.indices where replyEnds[index] >= formerEnd { replyEnds[index] += growth }
     }
 
-    /// The notice for the origin that the item waits for one of its keys.
+    /// The notice for the origin that the command has blocked.
     public static func blocked(_ waiter: Waiter) -> ForwardedMessage.Content {
         var body = ByteBuffer()
         body.appendPlainItemFlags()
@@ -202,7 +202,7 @@ public final class HostedSession {
         return .blocked(timeoutMilliseconds: waiter.timeoutMilliseconds, body: body.array)
     }
 
-    /// Call once `run` has reported the end, and the replies may leave the node.
+    /// Ends the request and builds its reply. Call when `run` has returned true and the replies may leave the node.
     public func finish() -> ForwardedReply {
         var answer = ForwardedReply(ending ?? .finished)
         answer.database = session.pointee.database

@@ -57,7 +57,7 @@ extension RemoteBatch {
 
     enum State: Equatable {
         case pending, sent
-        /// The place of its reply in `replies`.
+        /// The piece has its reply, at this range of `replies`.
         case answered(Range<Int>)
     }
 
@@ -81,7 +81,7 @@ extension RemoteBatch {
 }
 
 extension RemoteBatch {
-    /// The pending pieces from `first` on, as far as they follow each other and go to this keyspace.
+    /// The indexes of the consecutive pieces from `first` on that are pending and go to the keyspace `id`.
     public func pendingPieces(from first: Int, in id: KeyspaceID) -> [Int] {
         (first..<pieces.count).prefix { index in
             guard case .keyspace(id) = pieces[index].target else { return false }

@@ -37,7 +37,7 @@ public final class RemoteBatch {
     /// Kept for a command that may block, whose permissions are checked again while it waits.
     public private(set) var blockingCommand: Transaction?
     public internal(set) var interruption: RemoteClient.Interruption?
-    /// The command that undoes its blocking pop.
+    /// The command that undoes the batch's blocking pop, in case its client has disconnected.
     public var restitution: [[UInt8]] = []
     public private(set) var startMilliseconds: Int64 = 0
     /// The timeout of the batch's command, once that has blocked.
@@ -55,11 +55,11 @@ public final class RemoteBatch {
     /// No further command may join.
     private(set) var isComplete = false
     private var indexCommand: Transaction?
-    /// The last command of a completed batch, if the loop still has to make its reply.
+    /// The last command of a completed batch, if the loop still has to merge the homes' search results into its reply.
     public private(set) var remainingWalk: (walk: Walk, command: Transaction)?
     /// The last command, if it lists keys, and the length of its reply at the end of the output.
     public private(set) var listing: (command: Command.Reference, words: [[UInt8]], replyBytes: Int)?
-    /// The session needed no slow path when the batch began.
+    /// The session's `needsSlowPath` was false when the batch began, so commands may join by `appendPlain`.
     let isOfPlainSession: Bool
     /// The session's database after the batch.
     public var database: Int
@@ -77,7 +77,7 @@ public final class RemoteBatch {
 
     private static let piecesMax = 1024
     private static let bytesMax = 1 << 20
-    /// Spares a short pipeline the growth of its arrays.
+    /// The capacity reserved for pieces and items, so that a short pipeline needs no reallocation.
     static let usualCount = 16
 
     init(for purpose: Purpose, context: SessionContext, caller: RemoteSession.Caller, statistics: LoopStatistics) {
@@ -179,7 +179,7 @@ public final class RemoteBatch {
     }
 
     /// Adds the replies gathered from the strong keyspaces to the command, and returns how to merge all its replies.
-    /// With them, a flush that fails at every home still counts as begun.
+    /// A flush that has emptied the strong keyspaces but fails at every home therefore gets UNCERTAIN.
     private func appendGathered(_ replies: [[UInt8]]?, to merge: SpreadRule.Merge) -> ReplyMerge {
         if merge == .sum, let replies {
             context.countsStrongKeys = true
@@ -241,7 +241,7 @@ public final class RemoteBatch {
         isComplete = true
     }
 
-    /// Appends the commands of A2.RELAY. They inspect one node's copy, and leave no trace on it.
+    /// Appends the commands of A2.RELAY. They inspect one node's copy, and do not count as accesses of its keys.
     func appendRelayed(_ commands: [[[UInt8]]], to node: UInt8) {
         context.consistency = .local
         context.isNoTouch = true
@@ -301,7 +301,7 @@ public final class RemoteBatch {
             session.pointee.noteWatch(at: place)
             // End the batch here, because the next request needs the token with which the owner answers this WATCH.
             if case .keyspace = target { isComplete = true }
-            // Another node holds the keys, but only this one can evict the client.
+            // Count the watched keys as this client's memory, because only this node can evict the client.
             session.pointee.watchedBytes += arguments.totalBytes + (arguments.count - 1) * Session.registrationBytes
         } else {
             if CommandReach.mayBlock(command, arguments) {
@@ -363,8 +363,8 @@ public final class RemoteBatch {
         }
     }
 
-    /// One piece for each keyspace, and for each partition, because the homes may change before all have run. Returns the
-    /// piece of each key.
+    /// Splits a command into one piece for each strong keyspace and each partition, rather than for each home, because
+    /// the homes may change before all pieces have run. Returns the piece of each key.
     private func appendParts(
         _ split: KeySplit, of command: Command.Reference, _ arguments: Arguments, _ flags: ItemFlags,
         session: UnsafeMutablePointer<Session>, node: Node
@@ -460,7 +460,7 @@ public final class RemoteBatch {
         return count
     }
 
-    /// These pieces have run, and their replies need too much memory.
+    /// Records that these pieces have run, but that their replies need too much memory and are dropped.
     public func noteOverflow(of indexes: [Int]) {
         hasOverflowed = true
         for index in indexes { answer(index, with: .empty) }
@@ -491,7 +491,7 @@ public final class RemoteBatch {
         fail(0, with: error)
     }
 
-    /// A blocking command that has been served keeps its reply. An interrupted WAIT reports its count.
+    /// Answers or redirects an interrupted wait. A served blocking command keeps its reply, a timed-out WAIT its count.
     func answerIfInterrupted() {
         switch interruption {
         case .error(let error) where firstPending != nil || blockingCommand == nil:
@@ -511,7 +511,7 @@ public final class RemoteBatch {
 
     var nullArray: [UInt8] { Array((context.protocolVersion == 3 ? "_\r\n" : "*-1\r\n").utf8) }
 
-    /// Adds a reply to the last command.
+    /// Appends a piece that already has its reply, to be merged with the other replies to the same command.
     func appendAnswered(_ reply: [UInt8]) {
         pieces.append(Piece(bytes: 0..<0, target: .partitions(PartitionSet())))
         answer(pieces.count - 1, with: reply)
@@ -555,7 +555,7 @@ public final class RemoteBatch {
         return output
     }
 
-    /// Removes the replies to the commands before the first pending piece. Nil if there are no such commands.
+    /// Removes and returns the replies to the commands before the piece `pending`; nil if there are none.
     func takeOutput(before pending: Int, _ random: inout SeededRandom) -> [UInt8]? {
         guard !hasOverflowed, let count = items.lastIndex(where: { $0.firstPiece <= pending }), count > 0 else {
             return nil

@@ -38,7 +38,7 @@ open class RemoteDestination {
     /// change. Otherwise the client's whole cache is invalidated once the other nodes have the change.
     open func subscribe(_ client: RemoteClient, isAwaited: Bool) -> [RemoteBatch.Target] { [] }
 
-    /// The client has disconnected, and its last batch has ended.
+    /// Frees the client's state. Call when the client has disconnected, and its last batch has ended.
     open func release(_ client: RemoteClient, now: Int64) {}
 }
 

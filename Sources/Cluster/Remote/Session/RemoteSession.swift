@@ -35,7 +35,7 @@ public final class RemoteSession {
     private let destinations: [RemoteDestination]
     private var random: SeededRandom
     private var code = CodeLookup()
-    /// The batch of the client whose commands the loop is running.
+    /// The batch that is being built, and its client, whose commands the loop is running.
     private var open: (client: RemoteClient, batch: RemoteBatch)?
     /// By client id.
     private var clients: [UInt64: RemoteClient] = [:]
@@ -211,15 +211,16 @@ public final class RemoteSession {
     /// could otherwise keep them for as long as the client reads no reply.
     public func revoke(_ id: UInt64) { clients[id]?.batch?.isRevoked = true }
 
-    /// Call when this node closes the client's connection, for example because its user was deleted.
+    /// Stops the commands of the client's batch that have not started. Call when this node closes the client's
+    /// connection, for example because its user was deleted.
     public func expel(_ id: UInt64, now: Int64) {
         revoke(id)
         guard let client = clients[id], case .inRound(let destination) = client.stage else { return }
         destination.abandon(client, isExpelled: true, now: now)
     }
 
-    /// The client has disconnected. The writes of its batch still run, unless they may block, or have been waiting
-    /// for the client to read or behind slow commands.
+    /// Call when the client has disconnected. The writes of its batch still run, except those that may block, that are
+    /// waiting for the client to read earlier replies, or that are queued behind slow commands.
     public func forget(_ id: UInt64, now: Int64) {
         guard !clients.isEmpty, let client = clients[id] else { return }
         client.address = nil
@@ -229,7 +230,7 @@ public final class RemoteSession {
         destination.abandon(client, isExpelled: false, now: now)
     }
 
-    /// Continues the batches whose rounds have ended, and returns the consequences for the clients.
+    /// Continues the batches whose rounds have ended, and returns the events that the loop has to pass to its clients.
     public func takeEvents(now: Int64) -> [(client: ClientAddress, event: Event)] {
         while let destination = destinations.first(where: { !$0.reports.isEmpty }) {
             for (client, report) in exchange(&destination.reports, with: []) {

@@ -52,7 +52,7 @@ public struct BodyReader: ~Copyable {
         ItemFlags(rawValue: body[0]).contains(.isTransaction)
     }
 
-    /// Nil at the end.
+    /// Reads the header of the next item; nil at the end of the body.
     public mutating func nextItem() -> Item? {
         if bytes.isAtEnd { return nil }
         let flags = ItemFlags(rawValue: bytes.byte())

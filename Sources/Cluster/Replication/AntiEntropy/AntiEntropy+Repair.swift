@@ -38,8 +38,8 @@ struct ComparedKeys {
 }
 
 extension AntiEntropy {
-    /// The other members that hold the partition, reachable or not. A member whose holding is unknown is included,
-    /// which can only prevent a majority.
+    /// The other members that hold the partition, reachable or not. A member whose holding is unknown is included: that
+    /// can prevent a majority, but never creates one.
     private func otherHolders(of partition: Int) -> [MemberEntry] {
         network.members.present.filter { $0.node != nodeID && network.holdings[$0.replica]?[partition].isHeld != false }
     }
@@ -57,7 +57,8 @@ extension AntiEntropy {
         disputes.choose(number, for: key).forEach { comparisons.enqueue($0, link: link.number, isPaced: false) }
     }
 
-    /// Exchanges the states of small keys, and asks for the ranges of the large ones.
+    /// Records the peer's votes in `disputes`. For the keys that differ, exchanges the states of the small ones, and
+    /// asks for the sums of the ranges of the large ones.
     func repair(
         _ keys: ComparedKeys, in comparison: Int, isWritten: ([UInt8]) -> Bool, _ link: PeerLink, _ now: Moment
     ) {

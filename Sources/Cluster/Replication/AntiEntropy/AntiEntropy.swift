@@ -1,8 +1,8 @@
 /// Anti-entropy: finds keys that differ although both nodes have applied the same writes.
 ///
-/// The downstream requests the digests of all partitions. Unless one is equal under equal version vectors, it requests
-/// the sums of the partition's buckets, then the keys of those that differ, and then exchanges the states of the
-/// differing keys. The later state wins on both sides, and `Disputes` decides between states with equal stamps.
+/// The downstream requests the digests of all partitions. Where a digest or the version vectors differ, it requests the
+/// sums of the partition's buckets, then the keys of those that differ, and then exchanges the states of the differing
+/// keys. The later state wins on both sides, and `Disputes` decides between states with equal stamps.
 ///
 /// Writes go on meanwhile, and the downstream notes their keys (`WrittenKeys`). The upstream surveys once it has all
 /// that the downstream had at the start, and the downstream once it has all that the upstream had at the end. So both
@@ -53,11 +53,11 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     var comparisons = KeyComparisons()
     var disputes = Disputes()
     /// By link number: when the next round is due, and whether the last one is paced, that is, limited to a small share
-    /// of CPU time. Looked up, never iterated.
+    /// of CPU time. It is never iterated, so that hash order has no effect.
     private var rounds: [Int: (dueMilliseconds: Int64, isPaced: Bool)] = [:]
 
-    /// The partitions that had a quarantined write at startup. A node can get such a partition in the state of a peer
-    /// that has skipped the write. It then lacks the write too, and has to wait for that peer's repair.
+    /// The partitions that had a quarantined write at startup, which are not compared for the first minute. This node
+    /// may have copied such a partition from a peer that skipped the write, and must then wait for that peer's repair.
     private let quarantined: PartitionSet
     private lazy var repairsDueMilliseconds = network.now.monotonicMilliseconds + 60_000
 
@@ -74,9 +74,9 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
 
     private var settleMilliseconds: Int64 { replicator.stability.settleCut.unixMilliseconds }
 
-    /// Whether this node takes part in comparisons of the partition. It must be a confirmed holder, because a leaving
-    /// one must pass nothing on. The partition must not be parked, nor await the repair of a skipped write, which must
-    /// not be copied back.
+    /// Whether this node takes part in comparisons of the partition. The node must be a confirmed holder, because a
+    /// leaving one must not send keys to others. The partition must not be parked, nor await the repair of a skipped
+    /// write, which must not be copied back.
     func compares(_ partition: Int) -> Bool {
         network.holdings.own.confirmed.contains(partition) && !node.parked.contains(partition)
             && !node.quarantine.repairs.contains { $0.partition == partition }

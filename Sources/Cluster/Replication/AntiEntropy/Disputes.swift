@@ -119,8 +119,8 @@ struct Disputes {
         }.map(\.key)
     }
 
-    /// Reports the disputes in which no other copy has a majority, and which therefore need the operator. `holderCount`
-    /// gives a partition's number of holders, or nil while no majority may decide.
+    /// Reports the disputes in which no copy that a peer has voted for has a majority, and which therefore need the
+    /// operator. `holderCount` gives a partition's number of holders, or nil while no majority may decide.
     func report(among partitions: PartitionSet, holderCount: (_ partition: Int) -> Int?) -> DisputeReport {
         var report = DisputeReport()
         for partition in byPartition.indices where !byPartition[partition].isEmpty && partitions.contains(partition) {

@@ -17,8 +17,8 @@ struct KeyComparisons {
         var deadlineMilliseconds: Int64
         /// The requests whose answers have not been compared. `isAnswered` keeps a peer from causing a second survey.
         var questions: [(request: UInt64, level: DigestRequest.Level, isAnswered: Bool)] = []
-        /// The keys in which the peer's copy wins a tie. `awaitedStateCount` is the number of messages with the peer's
-        /// key states that are still to come.
+        /// The disputed keys for which this node takes the peer's value where the stamps are equal. `awaitedStateCount`
+        /// is the number of messages with the peer's key states that are still to come.
         var lostKeys: Set<DatabaseKey> = []
         var awaitedStateCount = 0
 
@@ -33,7 +33,7 @@ struct KeyComparisons {
 
     var running: [Running] = []
     private var waiting: [(link: Int, partition: Int, isPaced: Bool)] = []
-    /// By link number: the partitions in `waiting`. Looked up, never iterated.
+    /// By link number: the partitions in `waiting`. It is never iterated, so that hash order has no effect.
     private var listed: [Int: PartitionSet] = [:]
     private var bucketCounts = [Int](repeating: bucketsMin, count: Slots.partitionCount)
     private var histories = [History?](repeating: nil, count: Slots.partitionCount)
@@ -109,7 +109,8 @@ struct KeyComparisons {
         histories[partition] = History(milliseconds: now.monotonicMilliseconds, isCompared: true)
     }
 
-    /// Forgets when each partition was last compared. Call when a partition may have lost its other holders.
+    /// Forgets when each partition was last compared. Call when a partition may have lost its other holders: nothing
+    /// would compare it any more, and its age would grow for ever.
     mutating func forgetAges() { histories = histories.map { _ in nil } }
 
     func oldestAge(among partitions: PartitionSet, _ now: Moment) -> (milliseconds: Int64, areAllCompared: Bool) {

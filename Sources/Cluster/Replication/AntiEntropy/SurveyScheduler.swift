@@ -11,7 +11,7 @@ import A2PeerWire
 struct SurveyScheduler {
     /// The action that follows when a survey has finished.
     enum Purpose {
-        /// The next partition of the link's `Round`.
+        /// Send the partition's total to the peer, as part of the link's `Round`.
         case round
         case answer(request: UInt64, DigestRequest.Level)
         case compareTotal(versions: UInt64, sum: UInt128)
@@ -38,7 +38,7 @@ struct SurveyScheduler {
     /// A step is one bucket or one small cell, and takes about 0.4 µs.
     static let stepsPerTurn = 4096
     static let pacedStepsPerMillisecond = 24
-    /// A small database is compared without any pause.
+    /// The most credit that paced rounds can save up. It lets a small database be compared without any pause.
     private static let burstSteps = 250_000
     /// Enough for the rounds of 128 links. Jobs beyond that are dropped, and the next round finds them again.
     private static let jobsMax = 128 * Slots.partitionCount

@@ -46,7 +46,7 @@ public struct OpenedDirectLink: Sendable {
     public let helper: UInt8?
     /// Protects the link's further bytes. Nil if the cluster has no secret, or if TLS protects the link.
     public let seal: LinkSeal?
-    /// Bytes that the new owner of the link must send unchanged, before anything else.
+    /// Bytes that the thread which takes the link must send unchanged, before anything else.
     public let unsent: [UInt8]
 }
 
@@ -113,8 +113,8 @@ struct DirectLinks {
 
     mutating func noteDialled(_ target: Target, link: Int) { dialled[link] = target }
 
-    /// Marks the link as open. The other links to that node end their backoff, so that all loops agree on its
-    /// reachability.
+    /// Marks the link as open. The other links to that node end their backoff, so that all loops soon agree that the
+    /// node is reachable.
     mutating func noteOpened(_ target: Target) {
         let node = Int(target.node)
         for (index, dial) in dials[node].enumerated() {

@@ -1,7 +1,7 @@
 /// Announces the levels that this node reads, and follows the cluster's format level through the member table.
 ///
 /// The table precedes the frames on every link, so a node learns of a new level before it receives anything written at
-/// it. It persists the level before it writes at it, so an older binary never starts on data that it cannot read.
+/// that level. A node persists a level before it uses it, so an older binary never starts on data that it cannot read.
 import A2Backlog
 import A2Base
 import A2Membership
@@ -71,7 +71,8 @@ final class FormatLevelKeeper: PeerProtocol {
     private func adopt(_ level: FormatLevel) {
         guard level != network.format.level else { return }
         network.format.level = level
-        // An older binary may have returned or joined while another member raised the level. Its next handshake says so.
+        // Close the links of an older binary that returned or joined while another member raised the level. Its next
+        // handshake is refused.
         for link in outdatedLinks(at: level) { network.close(link) }
         network.actions.append(.writeFormatLevel(level))
     }

@@ -2,8 +2,8 @@
 ///
 ///     compressed = length(4) block padding
 ///
-/// A link has no compression state, so a batch is compressed once for all regions. The padding bounds the memory and the
-/// work that a received byte can cause.
+/// A link has no compression state, so a batch is compressed once for all regions. The receiver refuses a message that
+/// expands more than `ratioMax` times, which bounds its memory and work, so the sender pads a block that is smaller.
 import A2Base
 import A2Membership
 import A2PeerWire
@@ -26,7 +26,7 @@ final class LinkCompression {
     private static let creditBytesMax = 1 << 20
     private static let recentBytesMax = 2 << 20
 
-    /// The kinds that carry data.
+    /// Whether messages of this kind may be compressed: only frames, and pieces of large messages.
     static func admits(_ kind: MessageKind?) -> Bool { kind == .frames || kind == .piece }
 
     func beginTurn(_ now: Moment) {

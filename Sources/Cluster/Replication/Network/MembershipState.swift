@@ -24,8 +24,8 @@ struct MembershipState {
         case member
         /// The node has stated the weight 0, and leaves once it has dropped its partitions.
         case draining
-        /// Peers still lack some of this node's writes. `fence` is this node's first fence after its last write. Both
-        /// values are nil until they are determined.
+        /// The node waits until its peers have all its writes. `fence` is this node's first fence after its last write.
+        /// Both values are nil until they are determined.
         case leaving(fence: Stamp?, LastWrites?)
         case out
     }

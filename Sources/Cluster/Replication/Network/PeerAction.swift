@@ -18,30 +18,31 @@ public enum PeerAction: Sendable {
     case readLog(link: Int, LogRead)
     /// Nothing more will be read for this link.
     case endLogRead(link: Int)
-    /// Persist the level, and then set `Backlog.formatLevel`.
+    /// Persist the format level, and then set `Backlog.formatLevel`.
     case writeFormatLevel(FormatLevel)
     /// Persist the member table.
     case keepMembers([MemberEntry])
     /// Persist these points with the host's next write of the node's state; the replicator does not wait for it. With
     /// `onceSynced`, as at a clean shutdown, they are valid only once the whole log is durable.
     case noteResumePoints([HandshakeFacts.ResumePoint], onceSynced: Bool)
-    /// Persist this before anything more is sent.
+    /// Persist the cluster's id and what this node keeps about it, before anything more is sent.
     case keepCluster(KeptCluster)
-    /// Persist this before anything is written under it. `isUnsure`: not every peer has confirmed that the replica id
-    /// is unused.
+    /// Persist this identity before anything is written under its replica id. `isUnsure`: not every peer has confirmed
+    /// that the replica id is unused.
     case keepReplica(PeerIdentity, isUnsure: Bool)
     case keepRuns(KeptRuns)
     /// Persist these runs with the host's next write of the node's state, instead of at once.
     case noteRuns(KeptRuns)
-    /// Persist that the directory no longer counts as a copy: every write under its replica ids is in it, or known to
-    /// be lost.
+    /// Persist that the data directory no longer counts as a copy of another: every write under its replica ids is in
+    /// it, or known to be lost.
     case keepHome
     /// Sync the log because frames are waiting for it, under any fsync policy.
     case syncLog
     /// Whether some member lacks a link with this node. While one does, the host sets `LogBuffer.syncsBeforeSending`,
     /// so that a crash costs the node neither its replica id nor its votes.
     case noteMemberAway(Bool)
-    /// Note that all quota meters have been booked, so the log has them if it is closed cleanly.
+    /// Note that the spending counted in the quota meters has all been written to the keys, so the log has it if it is
+    /// closed cleanly.
     case noteMetersBooked
     /// For the thread that uses the direct links.
     case direct(DirectLinkAction)

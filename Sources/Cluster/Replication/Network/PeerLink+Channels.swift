@@ -56,7 +56,7 @@ final class ChannelBuffer {
         waiting.pointee.shrink(to: Self.bytesKept)
     }
 
-    /// Call after handling a message from the other end.
+    /// Removes a handled message from the front of `arriving`.
     func noteTaken(_ byteCount: Int) {
         arriving.pointee.consume(byteCount)
         arriving.pointee.shrink(to: Self.bytesKept)

@@ -82,7 +82,7 @@ final class PeerLink {
     var waitsForRoom = false
     /// When the connection last failed to take all of the output.
     var congestedMilliseconds = Int64.min
-    /// The peer's last heartbeat said that some member has notified it of its removal.
+    /// The peer's last heartbeat said that some member no longer counts that peer as a member.
     var isShutOut = false
 
     /// The state of the replication stream, which the `Replicator` owns. It is stored here because each frame uses it.

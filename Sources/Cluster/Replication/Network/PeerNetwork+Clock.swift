@@ -57,8 +57,8 @@ extension PeerNetwork {
 /// How long the heartbeats of one link have waited behind its data.
 ///
 /// A node that is a minute behind its peers would otherwise read the times in their old heartbeats as their current
-/// clocks, and reject writes because its own seems ahead. A queue keeps the times in order, whereas a clock that is set
-/// back does not.
+/// clocks, and reject writes because its own seems ahead. A peer's clock that is set back is told from a queue by the
+/// order of the times: only then does a heartbeat have an earlier time than the one before it.
 struct HeartbeatDelay {
     private var last: (sentUnixMilliseconds: Int64, heardMilliseconds: Int64)?
     private(set) var delayMilliseconds: Int64 = 0

@@ -7,7 +7,8 @@ import A2NodeState
 import A2PeerWire
 
 extension PeerNetwork {
-    /// Restores the membership that the disk has. `hasLostData`: the log is gone, and the partitions are empty.
+    /// Restores the member table, the resume points and the floors from the disk, and derives the phase of the
+    /// formation. `hasLostData`: the log is gone, and the partitions are empty.
     func resume(_ recovered: RecoveredState, in id: ClusterID, hasLostData: Bool) {
         members.merge(recovered.members)
         storedMembersVersion = members.version

@@ -119,7 +119,7 @@ extension PeerNetwork {
         }
     }
 
-    /// The handshake's view of the other peers.
+    /// What a handshake needs to know of this node's cluster: the members, links, holding and resume points.
     private var facts: HandshakeFacts {
         var facts = HandshakeFacts(table: members)
         facts.holders = nodeIDs.holders(members)
@@ -138,8 +138,8 @@ extension PeerNetwork {
         return facts
     }
 
-    /// By node id, the number of partitions that only that member holds. Lists only members without a link, since no
-    /// other member can be replaced.
+    /// By node id, the number of partitions that only that member holds. Lists only members without a link, since a new
+    /// process can replace only such a member.
     private var soleCopyCounts: [UInt8: Int] {
         let view = node.cluster.holdings.view
         var counts: [UInt8: Int] = [:]
@@ -320,7 +320,8 @@ extension PeerNetwork {
         if members.hasRival(of: peer.identity, since: link.tableAtOpening), !faults.contains(.acceptsLateHandshake) {
             return "another process has joined as node \(node) during this handshake"
         }
-        // A joiner must write above the cluster's cuts, which is not acceptable if they are far in the future.
+        // A joiner must stamp its writes after the cluster's cuts, so refuse cuts that are far ahead of this node's
+        // clock.
         guard !hasEverMet, peer.horizon > latestFollowed(now) else { return nil }
         let lead = (peer.horizon.unixMilliseconds - now.unixMilliseconds) / 1000
         let reason =

@@ -1,4 +1,4 @@
-/// Runs the failure detector. Health is reported and determines which peers are dialled. It affects membership only
+/// Runs the failure detector. The verdicts are logged, and passed to the other protocols. They remove a node only
 /// with --stability-timeout, which expels a member that has been dead for that long.
 import A2Backlog
 import A2Base
@@ -56,13 +56,13 @@ extension PeerNetwork {
         return node.backlog.log?.awaitsLease(atMilliseconds: now.unixMilliseconds + 300) == true
     }
 
-    /// Whether the input of the link has frames or states, for which a full disk has no room.
+    /// Whether this is a link on which a peer sends its frames and states, for which a full disk has no room.
     public func bringsData(link number: Int) -> Bool {
         link(number).map { $0.isEstablished && !$0.isUpstream } ?? false
     }
 
-    /// Whether a silent link stays open: one that is not read because the disk is full does so while the peer answers
-    /// on the other link.
+    /// Whether a link that is not read because the disk is full is exempt from the silence timeout. It is exempt while
+    /// the link in the other direction is open.
     private func keepsUnread(_ link: PeerLink) -> Bool {
         link.wasPausedForLog && !link.isUpstream && node.diskGate != nil
             && link.peerReplica.flatMap(peer)?.upstream != nil
@@ -167,7 +167,7 @@ extension PeerNetwork {
         }
     }
 
-    /// Records a heartbeat's clock reading and health reports.
+    /// Records a heartbeat's fence, clock reading, memory limit and health reports.
     func observe(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
         link.isShutOut = heartbeat.isShutOut

@@ -64,7 +64,7 @@ extension PeerNetwork {
         return dialled == link.peer?.address ? dialled : link.socketAddress ?? dialled
     }
 
-    /// A peer that has connected to this node is reachable, so skip the backoff.
+    /// Makes the dials to a peer due now, without their backoff. Call when it has connected to this node, and so is up.
     func dialAtOnce(_ identity: PeerIdentity, _ now: Moment) {
         for index in targets.indices
         where targets[index].replica == identity.replica || targets[index].address == identity.address {
@@ -245,7 +245,8 @@ extension PeerNetwork {
                 let age = now.monotonicMilliseconds - link.openedMilliseconds
                 guard age > settings.timing.handshakeMilliseconds else { continue }
                 close(link)
-                // A member that has fallen silent must not hold up this node's start with its last refusal.
+                // Forget that the member refused this node as a duplicate: now that it is silent, that refusal would
+                // delay this node's start for ever.
                 if let target = link.target, targets[target].refusesAsDuplicate {
                     targets[target].finding = .unreachable
                 }
@@ -269,10 +270,10 @@ extension PeerNetwork {
         if let peer = link.peerReplica { detector.heard(from: peer, now) }
     }
 
-    /// The other end has proved that it belongs to the cluster.
+    /// Whether the link has completed its handshake, in which the other end proves that it belongs to the cluster.
     public func isProved(link number: Int) -> Bool { link(number)?.peer != nil }
 
-    /// The host has tried to send a link's output, and the connection accepted `byteCount` bytes.
+    /// Call when the host has tried to send a link's output, and the connection has accepted `byteCount` bytes.
     public func noteSent(link number: Int, byteCount: Int, _ now: Moment) {
         guard let link = link(number) else { return }
         link.bytesSent &+= UInt64(byteCount)

@@ -8,7 +8,7 @@ import A2NodeState
 import A2PeerWire
 
 extension PeerNetwork {
-    /// Admits a peer that has passed the handshake.
+    /// Adds a peer that has passed the handshake to the member table, and announces any change to the other members.
     func announce(_ identity: PeerIdentity, _ now: Moment) {
         let before = members.version
         if members.admit(identity) {
@@ -49,7 +49,8 @@ extension PeerNetwork {
         return options
     }
 
-    /// Whether leaving would cost no copy that a plan asks for. The last node of a region takes its copies with it.
+    /// Whether this node may leave: it holds no spread partition any more, or it is the last node of its region and
+    /// other regions have confirmed copies of all that it holds.
     var isDrained: Bool {
         // Do not leave during the switch of a conversion or migration. A2.LEAVE checks this too, but another client may
         // have begun one since.

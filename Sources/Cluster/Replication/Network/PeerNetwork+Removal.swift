@@ -11,7 +11,7 @@ import A2PeerWire
 
 extension PeerNetwork {
     /// Filters out the rows of a member's table that remove this node. That member's removals of other nodes are
-    /// ignored too, because those may be the ones that would contradict it.
+    /// ignored too, because those nodes may still count this one as a member.
     func withoutRemovalNotices(_ entries: [MemberEntry], _ link: PeerLink, _ now: Moment) -> [MemberEntry] {
         guard membership.isStaying, let author = link.peerReplica else { return entries }
         if let own = entries.first(where: removesThisNode) { membership.addNotice(own, by: author, now) }
@@ -115,7 +115,8 @@ extension PeerNetwork {
         notify(.writesBarred)
     }
 
-    /// Makes the node a candidate for membership again. The recovery gate must be closed, so that writes stay rejected.
+    /// Clears the removal notices and the bar on writes, so that the node can join a cluster again. The recovery gate
+    /// must be closed, so that writes stay rejected.
     func resetMembership() {
         assert(node[gate: .recovery] != nil, "a node without a cluster accepts no writes")
         membership = MembershipState()

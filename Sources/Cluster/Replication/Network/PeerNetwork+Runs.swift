@@ -260,8 +260,8 @@ extension PeerNetwork {
         notify(.statusChanged)
     }
 
-    /// Call when the node is about to accept writes. A copied directory has by now collected the writes of all other
-    /// runs, and so continues their history.
+    /// Sets this run's standing to running, and tells the peers. Call when the node is about to accept writes. A copied
+    /// directory has by now collected the writes of all other runs, and so continues their history.
     func beginServing() {
         guard !runs.standing.isExcluded else { return }
         if runs.kept.copy.take() != nil, var run = runs.kept.runs.last {

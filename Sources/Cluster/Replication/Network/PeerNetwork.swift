@@ -132,7 +132,8 @@ public final class PeerNetwork {
 
     // MARK: protocols
 
-    /// Protocols run in the order of their registration. The caller keeps them alive.
+    /// Adds a protocol, which then gets the messages of its kinds. Protocols run in the order of their registration.
+    /// The caller keeps them alive.
     func register(_ handler: some PeerProtocol) {
         protocols.append(RegisteredProtocol(handler))
         if handler.followsStream { streamProtocols += protocols.suffix(1) }
@@ -142,7 +143,7 @@ public final class PeerNetwork {
         }
     }
 
-    /// Call once, before `start`.
+    /// Sets the replicator's answers to questions about the data. Call once, before `start`.
     func attach(_ queries: DataQueries) {
         precondition(clockGuard == nil, "the data is attached before the network starts")
         data = queries
@@ -168,7 +169,7 @@ public final class PeerNetwork {
         owner.receive(message, link, now)
     }
 
-    /// Closes a link on which a message arrived that has no owner, or that belongs to the other direction.
+    /// Closes a link on which a message arrived that no protocol handles, or that belongs to the other direction.
     func reject(_ message: LinkMessage, _ link: PeerLink) {
         fail(link, "an unexpected message of type \(message.kind)")
     }
@@ -259,7 +260,8 @@ public final class PeerNetwork {
 
     // MARK: peers
 
-    /// The established links that this node dialled, and those that it accepted. A loop skips links that close meanwhile.
+    /// The established links that this node dialled, and those that it accepted. The sequences are lazy, so an
+    /// iteration skips links that close meanwhile.
     var upstreams: some Sequence<PeerLink> { links.lazy.filter { $0.isEstablished && $0.isUpstream } }
     var downstreams: some Sequence<PeerLink> { links.lazy.filter { $0.isEstablished && !$0.isUpstream } }
 
@@ -328,7 +330,7 @@ struct Peer {
     /// The position up to which the peer's backlog has been applied here, for resuming after a link failure; nil if
     /// unknown.
     var resumePosition: UInt64?
-    /// The durable part of `resumePosition`.
+    /// The position up to which the peer's backlog is also on this node's disk.
     var resumeOnDisk: UInt64?
     /// The number of the link that this node dialled, which carries its frames to the peer. `downstream` is the link
     /// that the peer dialled. Each is nil while that link is down.
@@ -357,7 +359,8 @@ extension PeerIdentity {
 
 /// Rate limits for log messages that other machines can trigger at will.
 struct Complaints {
-    /// Two limiters, so that a port scanner does not hide a refused peer.
+    /// Unauthenticated connections and refused peers are limited separately, so that a port scanner does not hide a
+    /// refused peer.
     var unauthenticated = LogLimiter(intervalMilliseconds: 10_000)
     var refusedPeers = LogLimiter(intervalMilliseconds: 10_000)
     /// Limits the warning about stamps from the future, which a peer whose clock is ahead triggers with every

@@ -6,7 +6,7 @@ import A2Base
 import A2Membership
 import A2PeerWire
 
-/// One message of frames.
+/// One message of frames that goes through a relay, in one or more parts.
 struct RelayedFrames {
     let origin: Replica
     let position: UInt64

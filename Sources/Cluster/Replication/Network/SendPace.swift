@@ -1,9 +1,10 @@
 /// Decides when new frames are sent: at once on a quiet node, and in batches on a busy one.
 ///
-/// A batch costs a wake-up and system calls on every node, which is far more than its frames do. So each batch uses up
-/// credit, which returns with time. The price grows with the square of the frames, up to a limit. So sparse writes, which
-/// a delay would not join, are sent at once, while dense ones run out of credit and collect in ever larger batches.
-/// Batches are cheaper while a client waits for them, here or on a peer, and dearer if every peer is far away.
+/// A batch needs a wake-up and system calls on every node, which take far more time than its frames do. So a token
+/// bucket limits the batches: each is charged credit, which refills with time. The charge grows with the square of the
+/// number of frames in the batch, up to a limit. Writes that are too far apart to share a batch are therefore sent at
+/// once, while frequent writes use up the credit and collect until it refills. The charge is lower while a client waits
+/// for the frames, here or on a peer, and higher if every peer is far away.
 ///
 /// A steady load that is too light for batches still collects for a few milliseconds before it leaves the region. Alone, a
 /// small write takes fewer bytes than the headers of its packets, and cannot be compressed.
@@ -47,7 +48,7 @@ struct SendPace {
 
     /// Whether the credit is spent. New frames then wait for `nextMilliseconds`, and need not cause a turn.
     var isBatching: Bool { creditMicroseconds <= 0 }
-    /// Clients of this node wait for acknowledgements.
+    /// Whether a client of this node has waited for acknowledgements within the last `hurryMilliseconds`.
     var isAwaited: Bool { nowMilliseconds < awaitedUntilMilliseconds }
     /// Every peer is so far away that its messages may wait for the next batch, which saves their own wake-ups.
     var hidesInput: Bool {

@@ -1,10 +1,12 @@
 /// Divides the pool of replica ids among the members, so that a node can take a new id while some of them are away.
 ///
 /// Only an absent member may know that an id was used, so a node never guesses one. Each directory owns some ids, its
-/// *spares*. A node without any asks the richest member in reach, which removes its gift from its own disk first.
+/// *spares*. A node without any asks the reachable member that has the most. That member removes the ids from its own
+/// disk before it sends them as a *gift*.
 ///
 /// Ids return to the pool when their replica is free, and are lost with a directory. While every member is linked, each
-/// collects those of its own section of the pool. It asks everybody twice, because one pass can miss a gift.
+/// collects the unowned ids of its own section of the pool. It asks all members twice, because one pass can miss ids
+/// that move between two of them.
 import A2Base
 import A2Execution
 import A2Membership
@@ -201,8 +203,8 @@ final class SpareReplicas: PeerProtocol {
         }
     }
 
-    /// Gives spares to `node`. One with a data directory gets half of them, so that the pool outlives this node's disk
-    /// too. One without loses its spares at each crash, so it gets single ids from its second request on.
+    /// Gives spares to `node`. One with a data directory gets half of them, so that they are not all lost with this
+    /// node's disk. One without loses its spares at each crash, so it gets single ids from its second request on.
     private func give(to node: UInt8, _ link: PeerLink) {
         probe("a member gives away spare replica ids")
         let getsHalf = supplied.insert(node).inserted || link.isPeerDurable

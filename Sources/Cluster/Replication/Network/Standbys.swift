@@ -4,7 +4,7 @@
 /// the peer asks for a tunnel, with the member as both helper and destination. The member answers, and then starts afresh
 /// on the connection as if it had accepted it. So the roles, the handshake and the encryption are those of any link.
 ///
-/// A standby is a request for a tunnel to its own sender.
+/// The greeting that opens a standby has the form of a request for a tunnel whose destination is the sender itself.
 import A2Base
 import A2Membership
 import A2PeerWire

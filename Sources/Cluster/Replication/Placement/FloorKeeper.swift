@@ -1,8 +1,8 @@
 /// Maintains the *floor* of each copy: the stamp up to which it has every write.
 ///
 /// While a member is away no new copy is confirmed. A serving copy is nevertheless a base for the next one if its floor
-/// reaches that node's cut. The node's fences do not speak for such a copy, so it inherits the floor of its base, and of
-/// each holder that it later catches up with.
+/// reaches that node's cut. The node's fences may cover writes that such a copy lacks, so the copy instead inherits the
+/// floor of its base, and of each holder that it later catches up with.
 import A2Backlog
 import A2Base
 import A2Execution

@@ -73,7 +73,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// Makes the node behind until it has what its peers have now. It stays ready meanwhile.
+    /// Marks the node as behind until it has the writes that its peers have now. The node stays ready meanwhile.
     func catchUpAgain() { fallBehind(.behindSinceSeparation) }
 
     private func expectPeers(_ now: Moment) {
@@ -234,7 +234,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
             }
         }
         lastRound += 1
-        // The measured round trip includes the queue of a link that is catching up, so only a part of it is excused.
+        // Cap the round trip that extends the deadline, because it includes the queue of a link that is catching up.
         let roundTripMilliseconds = min(network.detector.roundTrip(with: peer)?.milliseconds ?? 0, lagMillisecondsMax)
         questions[peer] = Question(
             round: lastRound, link: link.number,

@@ -1,8 +1,8 @@
 /// Sends this node's holding on every link, and receives those of the peers.
 ///
 /// On a link that this node accepted, the holding is a filter and a question: the peer sends only frames of the held
-/// partitions, and answers with their version vectors. On a link that it dialled, the holding is news, and precedes
-/// every later heartbeat. No peer relays it.
+/// partitions, and answers with their version vectors. On a link that this node dialled, the holding only informs the
+/// peer, and precedes every later heartbeat. No peer relays it.
 import A2Base
 import A2NodeState
 import A2PeerWire

@@ -4,9 +4,9 @@
 /// which does not advance meanwhile. It is confirmed once every member has reported its version vector, and all those
 /// writes are here. No base is needed for that, so a partition whose holders were all expelled begins again, empty.
 ///
-/// Dropping: a spare partition is leaving from a time `since`, which is later than all that the node has given out. It is
-/// dropped when the settle cut has passed that time. Every holder then has those writes, and this node has heard of every
-/// holder that began to leave before it.
+/// Dropping: a partition that the plan no longer gives this node is leaving from a time `since`, which is not before
+/// any write that the node has made or passed on. It is dropped when the settle cut has passed that time. Every holder
+/// then has those writes, and this node has heard of every holder that began to leave before it.
 import A2Base
 import A2Execution
 import A2Keyspace
@@ -70,9 +70,9 @@ struct MoveReview<Locking: PartitionLocking> {
 
     // MARK: Taking
 
-    /// Starts filling some of the `missing` partitions. They wait until the earlier ones are confirmed, so that the
-    /// stable cut advances in between. While a member is away they do not wait: none is confirmed then, and the cut
-    /// does not advance anyway.
+    /// Starts filling some of the `missing` partitions. New partitions wait until the earlier ones are confirmed, so
+    /// that the stable cut advances in between. While a member is away they do not wait: none is confirmed then, and
+    /// the cut does not advance anyway.
     private mutating func take(_ missing: PartitionSet, _ census: inout VolatileCensus) {
         let isMemberAway = members.contains { $0.link?.receiving.question.hasFence != true }
         var room = Self.fillingMax - next.partitions(in: .filling).count

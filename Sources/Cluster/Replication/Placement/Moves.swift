@@ -1,7 +1,8 @@
 /// Takes and drops partitions, so that this node holds what the plan gives it. `MoveReview` has the rules.
 ///
 /// A change of phase is logged first. The node acts on it and announces it only when it is durable, because peers rely
-/// on it. Without `copies` nothing moves, and holdings only number the questions after a departure.
+/// on it. Without `copies` nothing moves, and a holding is sent only after a member's departure, to number the request
+/// for the peers' version vectors.
 import A2Backlog
 import A2Base
 import A2Execution
@@ -34,7 +35,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     private var nextRelayMilliseconds = Int64.min
     private var isViewOutdated = false
     private var hasSlowClock = false
-    /// For the simulator: it takes the place of the plan.
+    /// For the simulator: the holders of each partition, which replace those of the plan.
     var forcedPlan: [[UInt8]]? { didSet { adoptPlan() } }
 
     private static var reviewMilliseconds: Int64 { 10 }
@@ -382,8 +383,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// Asks the other holders for the writes of a silent member. A fence comes only from its author, so a peer's
-    /// heartbeat does not show that the peer has more of those writes.
+    /// Asks the other holders for the writes of a silent member. A peer's heartbeat would not show that it has more of
+    /// them, because the silent member's fence no longer advances anywhere.
     private func relay(_ now: Moment) {
         guard holdings.isSpread, now.monotonicMilliseconds >= nextRelayMilliseconds else { return }
         nextRelayMilliseconds = now.monotonicMilliseconds + settings.timing.gapMilliseconds

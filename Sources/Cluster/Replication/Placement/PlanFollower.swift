@@ -1,5 +1,5 @@
 /// Decides which plan this node follows: that of the member table once it has stopped changing, with substitutes for
-/// holders that have been dead or stalled for `replace-after`. Keyspaces replace the same members as voters.
+/// holders that have been dead or stalled for `replace-after`. Strong keyspaces move the votes of those same members.
 ///
 /// Nodes may follow different plans for a while. That costs spare copies but no data, because a holder drops a
 /// partition only after others have confirmed it.
@@ -51,7 +51,7 @@ final class PlanFollower: PeerProtocol {
         // Make no plan yet: a joiner's member table has only its own row until a member has sent its table.
         guard network.formation.isMember || network.hasEverMet else { return }
         let isSteady = now.monotonicMilliseconds - latestSinceMilliseconds >= settings.timing.planDelayMilliseconds
-        // A node that has just started has no earlier plan to keep to.
+        // A node that has just started follows the latest members at once, because it has no earlier plan.
         if isSteady || !network.counters.hasServedPlan { followed = latest }
         network.counters.isPlanPending = followed != latest
         defer { noteReadiness() }

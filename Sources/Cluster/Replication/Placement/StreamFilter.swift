@@ -93,7 +93,7 @@ struct SharedPass {
             link.sending.filter.indexed = start..<end
             link.sending.filter.positions = positions
         }
-        // The slowest link has lost its place, and must not hold the next pass back.
+        // The backlog has overrun the slowest link, so the next pass must not start from that link's position.
         if end < network.node.backlog.readableRange.lowerBound { end = limit }
     }
 

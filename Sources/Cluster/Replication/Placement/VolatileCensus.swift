@@ -1,4 +1,4 @@
-/// Counts the memory that a volatile policy could free on this node, a few buckets at each review of the moves.
+/// Counts the memory of the keys with a TTL, which a volatile policy could evict, a few buckets at each `MoveReview`.
 ///
 /// A sample would miss a few large keys with a TTL among many small ones, and a running total would cost every write.
 import A2Base

@@ -33,7 +33,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     /// The partitions that this node has not held at some time since the last review. A new copy does not inherit the
     /// vote of a dropped one.
     private var dropped = PartitionSet()
-    /// The new claims of each row that the running review has changed.
+    /// The changed claims that `publish` has yet to write to the member table, by row.
     private var changed: [Row: [Claim]] = [:]
     /// The version of the member table at which nothing was left to do.
     private var idleTableVersion: UInt64?
@@ -145,8 +145,9 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// Whether this node should vote on the shared partition. Every node holds it, but a majority of all nodes would
-    /// not survive the losses that other partitions survive. So it has the same voters as the next partition.
+    /// Whether this node should vote on the shared partition. Every node holds it, but a quorum of all nodes could be
+    /// lost in a failure that leaves other partitions their quorums. So the shared partition has the same voters as the
+    /// partition with the next number.
     private func votesOnSharedPartition(_ state: Claim.State) -> Bool {
         guard let planned = network.plan.placement?.holders(of: Holding.sharedPartition + 1), !planned.contains(nodeID)
         else {

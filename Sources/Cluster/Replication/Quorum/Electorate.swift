@@ -46,7 +46,8 @@ struct Electorate: Equatable {
     }
 
     /// Counts the voters that have answered, and the silent seats. `phase` gives a member's holding phase from its
-    /// answer; it is nil for a member that has not answered, or whose answer has writes that this node still lacks.
+    /// answer; it is nil for a member that has not answered, or whose answer is not intact or has writes that this node
+    /// still lacks.
     func tally(_ phase: (Replica) -> HoldingPhase?) -> Tally {
         var tally = Tally()
         for seat in seats {

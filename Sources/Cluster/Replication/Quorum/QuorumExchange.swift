@@ -76,7 +76,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
 
     var isIdle: Bool { unasked.isEmpty && reads.isEmpty && writes.isEmpty }
 
-    /// Answers and acknowledgements cause turns of their own; this one is for timeouts.
+    /// Asks for a turn every 10 ms while commands wait, to notice timeouts. Answers and acknowledgements cause turns of
+    /// their own.
     func nextTickMilliseconds(_ now: Moment) -> Int64 { isIdle ? .max : now.monotonicMilliseconds + 10 }
 
     func tick(_ now: Moment) {
@@ -151,8 +152,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             if round.purpose == .quorum {
                 return poll.electorate.admits(polls.tally(poll, of: partition), writes: writes)
             }
-            // Only a write goes ahead after the timeout. The writers may have left this node out as stalled, so a read
-            // must not rely on its own copy.
+            // Only a write goes ahead after the timeout. Other nodes may have stopped waiting for this one as stalled,
+            // so its copy may lack acknowledged writes that a read must see.
             return isLate && command.writes || poll.asked.allSatisfy { poll.hasCaughtUp(with: $0) || !isAlive($0) }
         }
         func mayAdmit(_ partition: Int) -> Bool {

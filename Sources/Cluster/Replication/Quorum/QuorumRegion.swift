@@ -44,8 +44,8 @@ struct QuorumRegion {
                 node: row.node, replica: row.replica, incarnation: row.incarnation, claim: row.claims[partition],
                 isPresent: isPresent)
         }
-        // A region that grows or shrinks changes its number of copies, and its nodes learn that at different times. So a
-        // node counts from the opening of its claim until the release.
+        // A region that grows or shrinks changes its number of copies, and its nodes learn that at different times. So
+        // a node also counts as a copy from the opening of its claim until the release.
         let copies = min(copiesMax, max(plannedCopies ?? nodeCount, Set(seats.map(\.node)).count, 1))
         let electorate = Electorate(seats: seats, copies: copies, members: replicas, faults: faults)
         electorates[partition] = electorate

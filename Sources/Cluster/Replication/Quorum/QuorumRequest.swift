@@ -1,4 +1,4 @@
-/// The request that a command with the consistency `quorum` sends to the peer thread, before and after it runs.
+/// What a command with the consistency `quorum` or `reachable` asks of the peer thread, before and after it runs.
 import A2Base
 import A2Commands
 import A2NodeState
@@ -45,9 +45,10 @@ public struct QuorumScope: Equatable, Sendable {
 public struct QuorumRequest: Sendable {
     public enum Goal: Sendable {
         /// This node has every quorum write that finished before the request. The partitions of the client's next
-        /// commands are included if that takes hardly longer.
+        /// commands are included if their answers arrive within a few milliseconds.
         case catchUp(upcoming: PartitionSet)
-        /// A majority of the copies has this node's backlog up to the position.
+        /// A majority of the copies, or for `reachable` every live holder in the region, has this node's backlog up to
+        /// the position.
         case replicate(position: UInt64)
     }
 

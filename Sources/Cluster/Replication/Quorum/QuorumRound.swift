@@ -11,7 +11,7 @@ final class QuorumRound {
         case quorum, reachable
         /// Before a claim changes: asks the whole region.
         case review
-        /// Waits until the voters have a result on their disks.
+        /// Before a claim is released: waits until the voters have, on their disks, the writes that a review has read.
         case writeBack
     }
 
@@ -35,7 +35,7 @@ final class QuorumRound {
         let startMilliseconds: Int64
         /// For a write-back, the writes that an answer must cover in order to count. Empty for other polls.
         var result = VersionVector()
-        /// The latest answer of each member. Looked up, never iterated.
+        /// By member, its first intact answer, or until then its first answer.
         var answers: [Replica: Answer] = [:]
 
         func hasCaughtUp(with member: Replica) -> Bool { answers[member].map { $0.lead == nil } ?? false }
@@ -48,7 +48,7 @@ final class QuorumRound {
 
     init(_ purpose: Purpose) { self.purpose = purpose }
 
-    /// For each member, the partitions in which its next answer could count for more than its last.
+    /// For each member, the partitions to ask it about: those for which it has given no intact answer yet.
     var questions: [(key: Replica, value: PartitionSet)] {
         var open: [Replica: PartitionSet] = [:]
         for (partition, poll) in polls {

@@ -18,10 +18,9 @@ struct Shares {
     var roster: QuotaRoster
     var holders: [Shareholder] = []
     var tableVersion: UInt64?
-    /// By link number: the peer's latest share report that lists any node. Looked up, never iterated.
+    /// By link number: the peer's latest share report that lists any node.
     var reports: [Int: ShareReport] = [:]
-    /// By node id: when the spending lease that this node got from that peer's last acknowledgement ends. Looked up,
-    /// never iterated.
+    /// By node id: when the spending lease that this node got from that peer's last acknowledgement ends.
     var promises: [UInt8: Moment] = [:]
     /// By node id of a departed node: since when no member has counted it. Its retirement is timed from then.
     var shutOutMilliseconds: [UInt8: Int64] = [:]
@@ -135,7 +134,8 @@ extension QuotaExchange {
         return rest
     }
 
-    /// Records a data loss: the node waits out a period, and owns no part of the existing budgets.
+    /// Records a data loss in the member table. The node then spends nothing of a rate quota for one of its periods,
+    /// and has no share of the existing budgets.
     private func noteLoss(_ now: Moment) {
         let before =
             network.members.entries.filter { $0.node == nodeID }.map(\.shares.admittedMilliseconds).max()
@@ -161,7 +161,7 @@ extension QuotaExchange {
         return 2 * (seeds.count(where: { replicator.hasTold($0) }) + 1) > seeds.count + 1
     }
 
-    /// The link from a member, if this node has all of that member's data.
+    /// The link from a member, if this node has caught up with that member's version report and its stream.
     private func toldLink(_ holder: Shareholder) -> PeerLink? {
         holder.replica.flatMap { network.downstream(from: $0) }.flatMap {
             replicator.hasShownAll($0) && !replicator.hasHoles($0) ? $0 : nil

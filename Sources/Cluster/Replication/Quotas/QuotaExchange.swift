@@ -22,7 +22,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     let network: PeerNetwork
     let followsStream = true
     let kinds: [MessageKind] = [.quotas]
-    /// Transfers are replicated writes, and a share depends on which of them have arrived.
+    /// The exchange needs the replicator because transfers of tokens are replicated writes, and a share depends on
+    /// which of them have arrived.
     let replicator: Replicator<Locking>
     var shares: Shares
     var copies: QuotaHolders
@@ -35,7 +36,6 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     /// The position up to which a log sync was last requested.
     private var syncedPosition: UInt64 = 0
     /// By link number, the unsent quota messages. Each waits until the link has sent the backlog up to its position.
-    /// Looked up, never iterated.
     private var outboxes: [Int: [(position: UInt64, message: QuotaMessage)]] = [:]
 
     init(_ replicator: Replicator<Locking>, meters: RecoveredState.Meters) {
@@ -126,7 +126,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         return true
     }
 
-    /// Persists the meters at a clean shutdown, so that the next process need not wait out a period.
+    /// Persists the meters at a clean shutdown, so that the next process need not refuse requests for one period of
+    /// each rate quota.
     func bookMeters(_ now: Moment) {
         // A diskless node owns nothing after a restart.
         if node.backlog.log == nil, mayWrite(now) { bequeathBudgets(now) }
@@ -149,7 +150,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    /// Transfers the budgets of a leaving node, whose clients can no longer spend.
+    /// Transfers this node's budget tokens to other nodes. Call when it leaves the cluster, or stops without a disk.
     func bequeathBudgets(_ now: Moment) {
         for partition in 0..<Slots.partitionCount where serves(partition) {
             forEachLedger(of: partition) { key in withQuota(key, now) { _ = $0.bequeath() } }
@@ -185,8 +186,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             && now.unixMilliseconds < (node.backlog.log?.leaseMilliseconds ?? .max)
     }
 
-    /// Whether this node may write transfers in the partition. A frame in a partition without its base would fork this
-    /// node's writes.
+    /// Whether this node may write transfers in the partition. A partition without its base may lack this node's
+    /// earlier writes, so a new frame there would name the wrong predecessor.
     private func serves(_ partition: Int) -> Bool {
         network.holdings.own[partition].hasData && network.holdings.receives(partition)
     }

@@ -1,7 +1,8 @@
 /// Tracks which members hold each partition, because on spread data only they share its quotas.
 ///
-/// A node counts a new holder before it answers that one's holding, and the new holder spends once every member has
-/// answered. When in doubt, a member counts: that leaves tokens unused, but never admits too many.
+/// A node reduces its share for a new holder before it answers that holder's announcement, and the new holder spends
+/// once every member has answered. When in doubt, a member counts as a holder: that leaves tokens unused, but never
+/// admits too many.
 import A2Base
 import A2Keyspace
 import A2Membership

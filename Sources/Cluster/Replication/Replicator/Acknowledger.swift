@@ -15,7 +15,7 @@ struct Acknowledger {
     private var acknowledgedPosition: UInt64 = 0
     var load = MergeLoad()
     private(set) var throttle = WriteThrottle()
-    /// When replication last saw a blocked client, on the monotonic clock.
+    /// When merging a peer's frame last found a blocked client, on the monotonic clock.
     var waitersMilliseconds = Int64.min
 
     /// The least time between two requests for an acknowledgement on a link, while no client waits.
@@ -82,7 +82,7 @@ struct Acknowledger {
             link.receiving.owesAcknowledgement = true
         }
         guard link.receiving.owesAcknowledgement else { return }
-        // Send the member table first, because the writer must know every claim that this node knows. The
+        // Send the member table first, because the writer must know every quorum claim that this node knows. The
         // acknowledgement waits while the table is queued, since it would overtake it.
         link.sendChanges(network.members)
         guard link.stream.isEmpty else { return }

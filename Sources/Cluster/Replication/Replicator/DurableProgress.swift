@@ -25,7 +25,8 @@ struct DurableProgress<Reading> {
         waiting.append((position: position, reading: reading))
     }
 
-    /// Drops every second reading. The later one of each pair subsumes the earlier, with some delay.
+    /// Drops every second reading. The later one of each pair includes the earlier one's progress, which therefore only
+    /// takes effect later.
     private mutating func thin() {
         for index in 0..<waiting.count / 2 { waiting[index] = waiting[2 * index + 1] }
         waiting.removeLast(waiting.count / 2)

@@ -7,8 +7,8 @@
 /// up.
 ///
 /// The buffer is bounded. A frame that does not fit is dropped, and its partition is fetched from its origin as a
-/// state. Half of the room is for partitions whose state is on its way: a frame dropped there requires yet another
-/// state, so under steady writes a full buffer would keep them from ever catching up.
+/// state. Half of the room is reserved for partitions whose state has been requested: a frame dropped there requires
+/// yet another state, so under steady writes a full buffer would keep them from ever catching up.
 import A2Base
 import A2CRDT
 import A2PeerWire

@@ -2,8 +2,8 @@
 /// and they are sent as the backlog would have sent them, until the peer reaches the backlog again.
 ///
 /// The peer sees a single stream. There is no read-ahead: each link has one chunk being read or waiting for room in its
-/// output. Heartbeats keep their position in the stream, so liveness-only ones are sent meanwhile, to show the peer
-/// that this node is alive and counts it.
+/// output. A heartbeat with a fence must follow all earlier frames, so heartbeats without one are sent meanwhile. They
+/// show the peer that this node is alive, and that its stable cut waits for that peer.
 import A2Backlog
 import A2Base
 import A2Membership
@@ -11,7 +11,7 @@ import A2NodeState
 import A2PeerWire
 
 final class LogCatchUp {
-    /// The size of one read, and of one message.
+    /// The size of one read of the log. `messageBytesMax` is the size of one message.
     static var chunkBytes: Int { workLimit(1024 * 1024, small: 16 << 10) }
     private static var messageBytesMax: Int { workLimit(64 * 1024, small: 2 << 10) }
 

@@ -1,9 +1,9 @@
 /// Merges a large batch of frames on several threads, each with its own partitions: its *lane*.
 ///
-/// The peer thread waits meanwhile, so replication stays one state machine. A lane applies only frames that need no
-/// decision. It leaves any other to the peer thread, together with the later frames of that partition. That includes a
-/// transaction's removals, which must follow its writes, and frames that may wake a client, who then reads other keys.
-/// It also includes flushes, which the peer thread spreads over its turns.
+/// The peer thread waits meanwhile, so replication stays one state machine. A lane applies only small, valid frames
+/// that are next in their partition. It leaves any other to the peer thread, together with the later frames of that
+/// partition. That includes a transaction's removals, which must follow its writes, and frames that may wake a client,
+/// who then reads other keys. It also includes flushes, which the peer thread spreads over its turns.
 import A2Base
 import A2CRDT
 import A2Execution
@@ -11,7 +11,7 @@ import A2Keyspace
 import A2NodeState
 import A2PeerWire
 
-/// The host's threads.
+/// The merge threads, which the server provides.
 public struct MergeThreads {
     let count: Int
     /// Calls `body` for each lane below `lanes` concurrently, and returns when all have finished.

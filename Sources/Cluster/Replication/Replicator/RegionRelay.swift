@@ -2,8 +2,8 @@
 /// which passes the bytes on to the *targets*: the peers of its region whose streams are at the same place.
 ///
 /// Only the transport changes. Heartbeats and acknowledgements stay on the direct links, and `RelayedParts` keeps the
-/// order. A relay promises nothing, because the origin keeps each part until its target has it, and otherwise sends it
-/// directly. The additional hop is avoided on a quiet node, and whenever a client waits.
+/// order. A relay may lose parts, because the origin keeps each part until its target acknowledges it, and sends an
+/// overdue one directly. The additional hop is avoided on a quiet node, and whenever a client waits.
 import A2Base
 import A2Membership
 import A2NodeState
@@ -102,7 +102,7 @@ struct RegionRelay {
         }
     }
 
-    /// `deliver` gets the frames that are next in a stream, with the link of their origin.
+    /// Handles a relay message. `deliver` gets the frames that are next in a stream, with the link of their origin.
     func receive(_ message: RelayMessage, _ link: PeerLink, deliver: (PeerLink, _ position: UInt64, ByteView) -> Void) {
         var stream = link
         switch message {

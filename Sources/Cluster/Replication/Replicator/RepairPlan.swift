@@ -1,7 +1,8 @@
 /// Schedules state transfer requests: which partitions this node lacks writes in, and which peers have them.
 ///
-/// At most one request per partition is outstanding, and a few per link. A need is requested again until the local
-/// version vector covers the holder's; a frame dropped meanwhile renews it.
+/// At most one request per partition is outstanding, and a few per link. A need ends when its state has been joined, or
+/// the local version vector covers the wanted writes. If a frame is dropped while a request is outstanding, the state
+/// is requested once more.
 import A2Base
 
 struct RepairPlan {

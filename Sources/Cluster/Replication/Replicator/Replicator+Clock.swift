@@ -103,7 +103,7 @@ struct ClockWatch {
         return isRefused
     }
 
-    /// Call when another reason than the clock keeps the write gate closed from now on.
+    /// Marks a refused clock as merely suspected. Call when writes are barred for another reason from now on.
     mutating func yieldGate() {
         if isRefused { trust = .suspected }
     }

@@ -25,7 +25,7 @@ extension Replicator {
         beat(now)
     }
 
-    /// Whether `goodbye` may follow: every connected peer has applied this node's writes, or the timeout has passed.
+    /// Whether the links may be closed: every connected peer has applied this node's writes, or the timeout has passed.
     func hasHandedOver(_ now: Moment) -> Bool {
         guard let handOver else { return true }
         return now.monotonicMilliseconds >= handOver.deadlineMilliseconds

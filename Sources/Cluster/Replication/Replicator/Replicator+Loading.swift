@@ -1,4 +1,4 @@
-/// Joining a cluster: carries out the steps that `ClusterFormation` decides.
+/// Founds, joins or abandons a cluster as `ClusterFormation` decides, and waits until a joiner has loaded the data.
 ///
 /// Until the node has a member's data it replies LOADING, as Redis does while it loads. Reporting a key as missing
 /// would be wrong, and one PFADD would replace a value that the node has not seen.
@@ -125,7 +125,7 @@ extension Replicator {
     }
 
     /// Abandons the cluster: the node discards its data, and waits for a cluster again as a new incarnation. Call only
-    /// on a node that has no writes of its own.
+    /// on a node that has no writes which other members lack.
     func giveUpCluster(because reason: String, _ now: Moment) {
         log(
             .warning,

@@ -37,9 +37,9 @@ extension Replicator {
         }
     }
 
-    /// Asks all members for the writes that they have of departed replicas. From now on those arrive only by state
-    /// transfer: a held frame might otherwise be applied here after the others have learned that this node lacks it.
-    /// Call at every change of the members, also if none has departed.
+    /// Asks all members for the writes that they have of departed replicas, and drops the held frames of those
+    /// replicas. Such a frame might otherwise be applied here after the others have compared with this node, and never
+    /// reach them. Call at every change of the members, also if none has departed.
     func startDepartures(_ gone: [Replica]) {
         if gone.isEmpty, departures.isEmpty { return }
         for replica in gone { held.removeAll(origin: replica) }
@@ -125,7 +125,8 @@ extension Replicator {
             loaded.array.filter { reported[$0].covers(awaited.versions[$0]) })
     }
 
-    /// Whether members that stay have loaded all that this node holds. If not, it asks them again from time to time.
+    /// Whether members that stay have loaded all that this node holds. If not, asks them for their version vectors
+    /// again from time to time.
     ///
     /// A member that is still loading discards its data if its last source goes away.
     private func isCovered(_ now: Moment) -> Bool {

@@ -276,8 +276,8 @@ extension Replicator {
                 + "instead. Run BGSAVE there before it restarts, and report this bug; see a2 help crashes")
     }
 
-    /// Whether peers' frames are refused for lack of memory. That includes a cache that may not write, since it cannot
-    /// evict either. It still takes states, which remove about as much as they add.
+    /// Whether peers' frames are refused for lack of memory. That includes a cache that rejects writes, since an
+    /// eviction is a write too. Such a cache still accepts state transfers, which remove about as much as they add.
     private var stallsFrames: Bool {
         guard node.memory.isFullOfMerges else { return false }
         return node.memory.stallsPeers || !node.memory.hasTier && !executor.takesWrites
@@ -291,7 +291,7 @@ extension Replicator {
     }
 
     /// Drops a frame that does not fit into memory, and requests the partition's state instead. A frame that waited
-    /// would also hold up the deletions after it. The partition with users and settings is exempt.
+    /// would also hold up the deletions after it. The caller exempts the partition with users and settings.
     @inline(never)
     private func leaveToState(_ header: FrameHeader, _ link: PeerLink, _ now: Moment) {
         guard !executor.versions(header.partition).covers(header.stamp) else { return }

@@ -152,8 +152,9 @@ extension Replicator {
         if !recovery.isCopy || hasOpenedKeyspaces { settleHome() }
     }
 
-    /// Asks all peers again. One that had lost its own data may have received this node's writes since it answered,
-    /// from a process that has stopped meanwhile. Now that all are back, whatever they lack is lost.
+    /// Asks all peers for their version vectors again. A peer that had lost its own data may have received this node's
+    /// writes since it answered, from a process that has stopped meanwhile. Now that all peers are back, a write that
+    /// none of them has is lost for good.
     private func confirmRecovery() {
         recovery.confirm()
         for link in network.downstreams {

@@ -230,7 +230,7 @@ extension Replicator {
         network.holdings.floors.raise(partition, to: max(floor, stability.cut))
     }
 
-    /// For frames still held after a state join: if the preceding frame is missing, requests the origin's state.
+    /// Requests the partition's state from the origin of each first held frame whose predecessor is missing.
     func requestGaps(_ partition: Int, answeredBy link: PeerLink?, _ now: Moment) {
         for head in held.heads(partition: partition)
         where !held.isBehindBarrier(partition: partition, origin: head.origin) {

@@ -53,7 +53,8 @@ extension Replicator {
         }
     }
 
-    /// The driver has read a part of the log for a link, or failed to.
+    /// Takes the result of a log read for a link. If the read has failed, the peer catches up by state transfer
+    /// instead.
     func logRead(link number: Int, _ outcome: LogReadOutcome) {
         guard let link = network.link(number), let catchUp = link.sending.fromLog else { return }
         if !catchUp.finishRead(outcome, link) { jump(link) }
@@ -210,8 +211,8 @@ extension Replicator {
     }
 
     /// Whether to send the stream's position without any frames. The peer must learn it even if the backlog had nothing
-    /// for it, because clients may wait for its acknowledgement. It is sent before a heartbeat, and otherwise at most
-    /// once a millisecond if it is wanted.
+    /// for it, because clients may wait for its acknowledgement. The position is sent before a heartbeat, and otherwise
+    /// at most once a millisecond if `isPositionWanted`.
     private func maySayPosition(_ link: PeerLink) -> Bool {
         // Recovered own writes are not in the stream, so no peer may resume after them without a version report.
         if recovery.isAsking, !recovery.isWhole {

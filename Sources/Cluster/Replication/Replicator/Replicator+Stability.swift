@@ -98,17 +98,18 @@ extension Replicator {
         return UInt64(max(lease - Stamp.epochMilliseconds, 0)) << Stamp.counterBits
     }
 
-    /// Makes this node write later than the promises that a heartbeat reveals. A fence from an earlier run of this
-    /// replica still binds this run, whatever its clock says now. A cut beyond this node's fence dates from before its
-    /// sender counted this node; it is bounded by the sender's fence, and local writes must be later than that too.
+    /// Raises this node's clocks, so that its next writes break no promise that the heartbeat reveals. A fence from an
+    /// earlier run of this replica still binds this run, whatever its clock says now. A cut beyond this node's fence
+    /// dates from before its sender counted this node; it is bounded by the sender's fence, and local writes must be
+    /// later than that too.
     func keepFormerPromise(_ heartbeat: Heartbeat) {
         keepFormerPromise(in: heartbeat.applied)
         guard heartbeat.cut.tick > max(fences[replica].tick, recovery.promisedTick) else { return }
         writeLater(than: max(heartbeat.cut.tick, heartbeat.fenceTick))
     }
 
-    /// Honours the fences of this node that a peer has applied, durably or not. Its former replica ids count
-    /// too: the fence of a free id, which it may take next, has followed them.
+    /// Raises this node's clocks above its own fences that a peer has applied, durably or not. Those of its former
+    /// replica ids count too, because the fence of a free id, which it may take next, may have risen as far.
     func keepFormerPromise(in applied: [AppliedFence]) {
         // Members that do not count a joiner yet may settle up to any fence of the peer that admitted it.
         let isNew = recovery.isAsking && (network.formation.isJoining || !recovery.hadPeers)
@@ -148,8 +149,8 @@ extension Replicator {
         network.notify(.heartbeatApplied(heartbeat, link))
     }
 
-    /// Logs the fences too, not only the data that they cover. Peers settle by them, and after a crash this node must
-    /// be able to see that it has everything that they settled.
+    /// Writes the fences and cuts to the log if they have advanced. Peers settle up to the announced fences, so after a
+    /// crash this node must know that it has every write up to them.
     private func enterFences() {
         guard node.backlog.log != nil else { return }
         noteNews()

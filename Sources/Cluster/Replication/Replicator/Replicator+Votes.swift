@@ -8,7 +8,7 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-/// The voting right as decided in this file. The network passes it on to the voting thread.
+/// This process's `VotingRight`, which only the replicator can set. The network passes it on to the voting thread.
 final class VotingDecision {
     fileprivate(set) var right = VotingRight.withheld
 }

@@ -2,7 +2,7 @@
 ///
 /// The two directions are in `+Sending` and `+Receiving`, fences and cuts in `+Stability`, state transfer in `+Repair`,
 /// the first load in `+Loading`, the recovery of the node's own writes in `+Recovery`, and that of its votes in `+Votes`.
-/// The values in `States` own the phases and their transitions.
+/// The types in the folder States define the phases and their transitions.
 import A2Backlog
 import A2Base
 import A2Consensus

@@ -7,7 +7,7 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    // Bits 48 and up disable fixes for bugs that the soak test found.
+    // Bits 48 to 56 disable fixes for bugs that the soak test found.
     /// A waiting node founds a cluster without the answers of the nodes that it cannot reach.
     public static let foundsWithoutSilentNodes = ReplicatorFaults(rawValue: 1 << 48)
     /// A joiner takes a free node id without the promises of the members.
@@ -52,7 +52,7 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     /// A published message does not wait for earlier writes.
     public static let messagesPassFrames = ReplicatorFaults(rawValue: 16384)
 
-    // Bits 32 to 44 disable the rules of moves.
+    // Bits 32 to 46 disable the rules of moves.
     /// The cut and the announced fences advance while a partition is unconfirmed.
     public static let neverPauses = ReplicatorFaults(rawValue: 1 << 32)
     /// An unconfirmed partition adopts the node's cuts and fences.

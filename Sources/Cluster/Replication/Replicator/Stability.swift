@@ -34,7 +34,7 @@ public struct Stability: Sendable {
 
     public init() {}
 
-    /// Restores the cuts from before a restart. Stability is permanent.
+    /// Restores the cuts from before a restart, because a write that was stable stays stable.
     public mutating func resume(cut: Stamp, settleCut: Stamp) {
         self.cut = max(self.cut, cut)
         self.settleCut = max(self.settleCut, settleCut)

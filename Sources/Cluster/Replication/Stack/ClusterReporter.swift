@@ -21,7 +21,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     private var seniority = Seniority()
     private var startMilliseconds: Int64?
     private var dueMilliseconds: Int64 = 0
-    /// The activity at the last report.
+    /// The value of `presentActivity` at the last report.
     private var activity: UInt64 = 0
     /// A quiet node puts the next report off until this time, unless frames come or go.
     private var quietUntilMilliseconds: Int64 = 0

@@ -11,7 +11,7 @@ final class FitnessExchange: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.fitness]
     private var own = Fitness.worst
-    /// The neighbours to which this node often has to send packets again.
+    /// The peers of this region to which this node often has to send packets again.
     private var lossyPeers: Set<Replica> = []
     private var hasCleanLink = false
 
@@ -79,8 +79,8 @@ final class FitnessExchange: PeerProtocol {
         }
     }
 
-    /// Blames this node for packet loss if it loses packets with most of its neighbours, and those lose none among
-    /// themselves.
+    /// Blames this node for packet loss if it loses packets with most peers of its region, at least two, and each of
+    /// those has another link without loss.
     private func judgeOwnLoss(_ losses: [LossWithPeer], _ now: Moment) {
         let witnesses = losses.filter { loss in
             guard lossyPeers.contains(loss.peer) || loss.isSeenByPeer,

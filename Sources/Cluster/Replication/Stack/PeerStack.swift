@@ -1,7 +1,7 @@
 /// The network and the protocols on it: everything that runs on the peer thread.
 ///
 /// The driver passes connection events to `network`, calls `turn` when time has passed or frames were written, and
-/// carries out the network's actions. New protocols are created and registered here.
+/// performs the I/O that `PeerNetwork.takeActions` asks for. New protocols are created and registered here.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -88,7 +88,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.start(now)
         replicator.start(now)
         if network.formation.isWaiting { network.node.quotas.roster = quotas.shares.roster }
-        // Any reason to reject writes is in the gate by now.
+        // Any other reason to reject writes has set its own gate by now.
         network.node[gate: .starting] = nil
         reporter.publish(now)
     }
@@ -194,7 +194,8 @@ public final class PeerStack<Locking: PartitionLocking> {
         guard !network.membership.isOut else { return }
         let mayWrite = quotas.mayWrite(now)
         network.membership.leave()
-        // This records the decision for a restart even if there was nothing to drain.
+        // Record the leave in the member table, so that it continues after a restart even if there was nothing to
+        // drain.
         network.place(network.settings.placement)
         network.barWrites("this node is leaving the cluster and rejects writes")
         if mayWrite { quotas.bequeathBudgets(now) }

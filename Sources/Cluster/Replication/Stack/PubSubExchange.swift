@@ -38,7 +38,7 @@ final class PubSubExchange: PeerProtocol {
     /// Whether writes that a link's peer has sent are not applied yet.
     private let hasHoles: (PeerLink) -> Bool
     /// By link number: messages that wait on an upstream for frames to be sent, and on a downstream for frames to be
-    /// applied. Looked up, never iterated.
+    /// applied.
     private var queues: [Int: MessageQueue] = [:]
 
     init(_ network: PeerNetwork, hasHoles: @escaping (PeerLink) -> Bool) {
@@ -132,7 +132,7 @@ final class PubSubExchange: PeerProtocol {
         if !link.isUpstream, let peer = link.peer { node.listeners.interest.forget(peer.node) }
     }
 
-    /// Call when everything received on the link has been applied.
+    /// Delivers the link's queued messages to subscribers. Call when all frames received on the link have been applied.
     private func deliverMessages(_ link: PeerLink) {
         while let message = queues[link.number]?.popFirst(upTo: .max) { node.listeners.channels.deliver(message) }
     }

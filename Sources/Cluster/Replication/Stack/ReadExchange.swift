@@ -14,7 +14,7 @@ final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
     private let replicator: Replicator<Locking>
     private var round = ReportRound.off
     private var roundStartMilliseconds: Int64 = 0
-    /// A holder may have received keys without their history of use.
+    /// A peer may have received keys without their access history, so the next report round starts early.
     private var hasNewHolder = false
     private var dueMilliseconds = Int64.min
 

@@ -1,4 +1,4 @@
-/// Spares a busy node most of the work of a turn. While only frames come and go, the protocols run from their timers.
+/// Decides when a turn only has to send and merge frames, so that a busy node runs the other protocols less often.
 import A2Membership
 
 struct TurnSchedule {

@@ -57,7 +57,7 @@ public struct ConversionKeeper {
                 startedAttempts[entry.id] = order.attempt
                 unstarted.append(entry)
             }
-            // Backups wait for the cleanup, which a former member never finishes.
+            // Remove the outcomes of former members that have not cleaned up, or backups would wait for them for ever.
             let gone = entry.outcomes.filter { !$0.value.isCleanedUp && !node.memberNodes.contains($0.key) }.keys
                 .sorted()
             if mayWrite, !gone.isEmpty, entry.isFinished(by: node.id) {

@@ -5,7 +5,8 @@ import A2Keyspace
 import A2NodeState
 import A2Remote
 
-/// A request of a node's own thread to the owner of a keyspace.
+/// A request to the owner of a keyspace that a node makes for itself, not for a client: a conversion report, or a
+/// request for the next keys of a feed.
 public struct OwnerCall: Sendable {
     let keyspace: KeyspaceID
     let intent: StrongRequest.Intent

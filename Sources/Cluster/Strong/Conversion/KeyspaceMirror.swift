@@ -1,4 +1,4 @@
-/// Puts the copies of a keyspace's feed together. It keeps only the large collections, whose changes come one by one.
+/// Rebuilds whole keys from a keyspace's feed. Only large collections are kept, as the feed sends just their changes.
 import A2Base
 import A2Commands
 import A2Execution

@@ -1,5 +1,5 @@
 /// Answers the `OwnerCall`s at a keyspace's owner: it writes the keys of an adoption, and feeds those of a release and
-/// of Redis replicas. A feed does not outlast its owner.
+/// of Redis replicas. A feed ends when the keyspace gets another owner.
 import A2Base
 import A2Commands
 import A2Execution

@@ -9,7 +9,7 @@ import A2PeerWire
 public struct Pledge {
     public enum Action: Equatable {
         case wait
-        /// Read the versions, write a record, ask the log for a sync, and call `noteSync`.
+        /// Read the versions, make a write of this node, ask the log for a sync, and call `noteSync`.
         case sync
         case report([VersionVector])
     }

@@ -2,7 +2,7 @@
 ///
 ///     record   = flags(1) place fields, or 128 database(1)     place: see `CellPlace`
 ///     flags    = 1 clear · 2 base · 4 base has a deadline · 8 increment · 16 lifetime · 32 patches
-///                · 64 an extra byte follows the key · 128 the whole database (alone, and nothing follows it)
+///                · 64 an extra byte follows the place · 128 alone: a FLUSHDB; with other flags: a claim mark
 ///     extra    = 1 resets · 2 seen ahead · 4 the base yields · 8 the clear begins an epoch · 16 the patches name one
 ///                · 32 the base is a score of ZADD GT · 64 of ZADD LT · 128 packs, and nothing else
 ///     fields, in this order and only when flagged:
@@ -38,7 +38,8 @@ public enum RecordCodec {
         static let lifetime = Flags(rawValue: 16)
         static let patches = Flags(rawValue: 32)
         static let extra = Flags(rawValue: 64)
-        /// Together with other flags, this bit means instead that the author has claimed the cell; see `RecordSummary`.
+        /// Alone, this bit marks a FLUSHDB. With other flags, it says that the author has claimed the cell; see
+        /// `RecordSummary`.
         static let database = Flags(rawValue: 128)
     }
 

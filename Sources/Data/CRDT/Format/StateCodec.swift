@@ -1,4 +1,4 @@
-/// Encoding of one key's general state, for snapshot sections and for transferring a whole key.
+/// Encoding of one cell's general state (`KeyState`), for snapshots and for transfers between nodes.
 ///
 ///     state    = modified(8) parts(1) [cell] [lifetime]     parts: 1 cell · 2 lifetime
 ///     cell     = bases patches runs resets more(1) [amount] [epochs] [firsts]     more: 1 a settled sum · 2 epochs · 4 firsts

@@ -25,7 +25,7 @@ extension Cell {
 }
 
 extension KeyState {
-    /// From the keyspace's compact counter. Runs and resets in any order.
+    /// Builds a state without patches, such as that of a compact counter. `runs` and `resets` may be in any order.
     public init(
         modified: Stamp, base: CellBase?, runs: [Run] = [], resets: [Reset] = [], settledSum: Amount? = nil,
         lifetime: Lifetime = Lifetime()

@@ -22,8 +22,8 @@ public struct Contender: Sendable {
 
 extension [Contender] {
     /// The index of the value that hides the others; nil for an empty array. The latest write wins. An expired value
-    /// hides only what clients wrote before it: the author of an undo may have forgotten that value, and a restored
-    /// snapshot has one stamp for all.
+    /// hides a live one only if a client wrote the live one earlier. It does not hide a value that an undo wrote, whose
+    /// author may have forgotten the expired one, or a value with the same stamp, as in a restored snapshot.
     public var winnerIndex: Int? {
         let ranked = indices.sortedInline { self[$0].rank > self[$1].rank }
         guard let living = ranked.first(where: { !self[$0].isExpired }) else { return ranked.first }

@@ -1,4 +1,4 @@
-/// The net effect of one frame on one key, relative to the state before the frame, and how a replica merges it.
+/// The net effect of one frame on one cell, relative to the state before the frame, and how a replica merges it.
 ///
 /// The author and its peers apply a delta with the same `merge`.
 import A2Base

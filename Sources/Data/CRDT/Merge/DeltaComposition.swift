@@ -1,7 +1,7 @@
 /// Builds a delta from the commands of one frame.
 ///
-/// Each operation is composed onto the frame's earlier changes to the key, so a MULTI produces one record per key: its
-/// net effect. The caller validates arguments and types.
+/// Each operation is composed onto the frame's earlier changes to the cell, so a MULTI produces one record per cell:
+/// its net effect. The caller validates arguments and types.
 import A2Base
 
 public enum KeyOperation: Equatable, Sendable {

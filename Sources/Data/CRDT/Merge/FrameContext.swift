@@ -69,7 +69,7 @@ public struct Faults: OptionSet, Sendable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
-    // Bits 48 and up disable fixes for bugs that the soak test found.
+    // Bits 48 to 50 disable fixes for bugs that the soak test found.
     /// A node that meets its first peer does not log that it has freed expired values.
     public static let replaysFreedValues = Faults(rawValue: 1 << 48)
     /// A replay drops the dependencies of frames that a new replica id wrote during a snapshot.
@@ -176,7 +176,7 @@ public struct Faults: OptionSet, Sendable {
     /// Reclaims an expired value although it hides another type.
     public static let reclaimsContested = Faults(rawValue: 1 << 30)
 
-    // Bits 40 to 46 disable the rules that free memory while a member is unreachable.
+    // Bits 40 to 44 disable the rules that free memory while a member is unreachable.
     /// Every expired key waits for the settle cut.
     public static let keepsYoungExpired = Faults(rawValue: 1 << 40)
     /// The sweep also removes expired keys that an absent member has seen.

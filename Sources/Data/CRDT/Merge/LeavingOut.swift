@@ -24,9 +24,10 @@ extension KeyState {
 }
 
 extension StateJoin {
-    /// Like `join`, for a peer that has applied writes which this node has skipped. The plain join would take their
-    /// effect with a dominating state. With any other state it would drop both their parts and those that they have
-    /// replaced, because each side has seen what only the other has.
+    /// Like `join`, for a peer that has applied writes which this node has skipped. If the peer has seen all local
+    /// writes, the plain join would copy its state, with the effect of the skipped writes. Otherwise it would drop both
+    /// the skipped parts and the parts that they replaced, because each side has seen, and lacks, the parts that only
+    /// the other has.
     public func join(_ mine: inout KeyState, _ theirs: KeyState, of key: DatabaseKey, without skipped: [Stamp]) {
         func isNew(_ stamp: Stamp) -> Bool { !here.refuses(stamp, of: key) }
         guard theirs.cell.bases.contains(where: { !here.covers($0.name) }) else {

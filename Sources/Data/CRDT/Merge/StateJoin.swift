@@ -1,4 +1,4 @@
-/// The state-based join: merges two states of one key, each with its causal context, into the state of a replica that
+/// The state-based join: merges two states of one cell, each with its causal context, into the state of a replica that
 /// has applied the writes of both.
 ///
 /// If neither side has settled (compacted causally stable history), this is the observed-remove join: a part survives

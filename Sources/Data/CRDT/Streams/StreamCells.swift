@@ -56,7 +56,7 @@ public enum StreamName: UInt8 {
 
     public static func lane(ofEntry name: ByteView) -> UInt16 { UInt16(rank(name) >> 48) & 0x7FFF }
 
-    /// Monotonic in name order, and distinct for entries of different milliseconds.
+    /// A sort key for a cell's name. It never falls in name order, and differs for entries of different milliseconds.
     @inline(__always)
     public static func rank(_ name: ByteView) -> UInt64 {
         func number(_ places: Range<Int>) -> UInt64 {

@@ -172,7 +172,8 @@ public struct Cell: Equatable, Sendable {
 
     // MARK: expiry and settling
 
-    /// Drops the parts stamped before an expiry horizon. A horizon never splits folded increments.
+    /// Drops the parts stamped before an expiry horizon. The settled sum goes too, because a horizon never falls among
+    /// folded increments.
     mutating func hide(before milliseconds: Int64) {
         bases.removeAll { ($0.dot.isZero ? $0.rank : $0.dot).unixMilliseconds < milliseconds }
         patches.removeAll { $0.stamp.unixMilliseconds < milliseconds }

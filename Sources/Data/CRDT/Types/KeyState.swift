@@ -136,7 +136,7 @@ public struct KeyState: Equatable, Sendable {
     /// so the author of any later frame has seen everything up to it.
     ///
     /// Also drops the parts that expired by the time of the cut, which all members' clocks have passed. A standalone
-    /// node has no such cut and passes `.min`.
+    /// node has no such cut, and passes `.min` as `expiredBy` to keep them.
     public mutating func settle(_ cut: Stamp, expiredBy unixMilliseconds: Int64? = nil) {
         if cell.epoch <= cut { cell.epoch = .zero }
         let time = unixMilliseconds ?? cut.unixMilliseconds

@@ -18,8 +18,9 @@ public struct LifetimeMark: Equatable, Sendable {
         public static let kept = Flags(rawValue: 4)
         /// The author saw several births of the key, so the deadline also applies to the earlier ones.
         public static let spansLives = Flags(rawValue: 8)
-        /// The author held no EXPIRE at or below the frame's cut. Receivers may get this frame before the EXPIRE that
-        /// replaced those, and must not distinguish a settled deadline from an unsettled one meanwhile.
+        /// The author held no EXPIRE at or below the frame's cut, so the record removes any that a receiver still has.
+        /// The receiver may get this frame before the EXPIRE that replaced them, and the deadline must not depend on
+        /// whether it has settled them.
         public static let replacesSettled = Flags(rawValue: 16)
 
         public static let deadlines: Flags = [.expire, .kept]

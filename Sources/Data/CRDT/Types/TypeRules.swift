@@ -80,7 +80,7 @@ public enum ValueType: UInt8, Sendable, CaseIterable {
     public func exists(through name: ByteView) -> Bool { !hasRootCell || name == Self.rootCellName }
 }
 
-/// Holds only plain values, so that a row costs no reference counting.
+/// The properties of one data type. All are plain values, so that reading a row costs no reference counting.
 public struct TypeRules: Sendable {
     /// The parts of a cell that clients see.
     public enum Content: Sendable { case names, values, pairs }
@@ -119,8 +119,8 @@ public struct TypeRules: Sendable {
     /// The command with which tools write a value to a server; nil for RESTORE.
     public var fillCommand: StaticString?
 
-    /// The class of the type's keyspace notifications. The following fields name the events for a peer's records;
-    /// increments and patches default to `removeEvent`.
+    /// The class of the type's keyspace notifications. The following fields name the events for a peer's records. An
+    /// increment or patch for which the type names no event gets `removeEvent`.
     public var eventClass = KeyEvents.generic
     public var writeEvent: StaticString?
     /// For a write at the head of a list.

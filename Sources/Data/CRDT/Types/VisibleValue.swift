@@ -4,7 +4,8 @@ import A2Base
 public enum VisibleValue: Equatable, Sendable {
     case string([UInt8])
     /// Set: members in byte order. Hash: alternating fields and values, by field. List: its elements. Sorted set:
-    /// alternating members and scores, in rank order. Stream: its cells, like a hash.
+    /// alternating members and scores, in rank order. Stream and quota: their cells, like a hash. Document: the values
+    /// of its cells, by name.
     case collection(ValueType, [[UInt8]])
 
     /// Builds a collection from its cells.

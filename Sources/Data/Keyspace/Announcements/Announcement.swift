@@ -166,7 +166,8 @@ extension KeyHandle {
         }
     }
 
-    /// For the commands that fail the EXEC of a WATCH in Redis even if they change nothing, and so write no record.
+    /// Makes the EXEC of every client that watches the key fail. This is for commands that have that effect in Redis
+    /// even if they change nothing, and so write no record.
     public func failWatches() {
         if partition.pointee.watches.isEmpty { return }
         partition.pointee.watches.markWritten(database: database, key: place.key, removing: nil)

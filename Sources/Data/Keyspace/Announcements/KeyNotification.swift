@@ -31,7 +31,7 @@ extension KeyHandle {
 }
 
 extension CollectionHandle {
-    /// Call after the change. Also emits `del` if the last element was removed.
+    /// Emits the keyspace notification `event`, and also `del` if the collection is now empty. Call after the change.
     @inline(__always)
     public func notify(_ event: StaticString) {
         if !key.context.pointee.audience.events.isEmpty { notifyNow(event) }
@@ -65,7 +65,7 @@ struct PeerEvents {
         }
     }
 
-    /// Call after they have been applied.
+    /// Emits the events. Call after the records have been applied.
     func notify(_ context: inout ExecutionContext) {
         for (key, existed, events) in changes {
             let exists = isThere(key, context.nowMilliseconds)

@@ -1,4 +1,4 @@
-/// Iteration over all cells of a partition, for digests, state transfer and removes, which do not deal in collections.
+/// Iteration over all cells of a partition, keys and elements alike, for digests, state transfer and removes.
 import A2Base
 import A2CRDT
 

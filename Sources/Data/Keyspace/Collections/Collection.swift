@@ -1,4 +1,4 @@
-/// The cells of a hash, set, list, sorted set or stream under a key. A small one is usually a `ClosedCollection` instead.
+/// The cells of a key of any type but string. A small collection is usually a `ClosedCollection` instead.
 ///
 /// Elements are cells, like keys, and use the same functions to write, merge, settle and roll back. The collection
 /// itself has no history. An entry of kind `collection` in the database's table owns it; that entry is created with the

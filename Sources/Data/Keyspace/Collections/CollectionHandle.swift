@@ -203,7 +203,7 @@ public struct CollectionHandle {
         }
     }
 
-    /// Visits some elements, beginning at position 0. Returns the next position, or nil after the last.
+    /// Visits some elements from `position` on; a scan starts at 0. Returns the next position, or nil after the last.
     ///
     /// In a hash, set or sorted set a position is a hash, and stays valid across writes. In other types it does not.
     public func visit(from position: UInt64, _ body: (CollectionElement) -> Void) -> UInt64? {

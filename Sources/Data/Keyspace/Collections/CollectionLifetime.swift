@@ -215,9 +215,10 @@ struct CollectionLifetime {
         }
     }
 
-    /// Removes the expired elements of a partly expired collection, for the sweep. Does nothing until the collection
-    /// has settled, because a frame in flight could still extend the deadline. Skips a partly expired element: removing
-    /// the part writes a value, which could overwrite a client's.
+    /// Makes the current frame remove the expired elements of a partly expired collection (see `writeRecord`), for the
+    /// sweep. Does nothing until the collection has settled, because a frame in flight could still extend the deadline.
+    /// Also does nothing if an element is itself partly expired: removing that part writes a value, which could
+    /// overwrite a client's.
     func removeExpiredPart() {
         let cut = partition.pointee.settleCut
         let now = context.pointee.nowMilliseconds

@@ -12,7 +12,7 @@ import A2Base
 import A2CRDT
 
 extension CollectionList {
-    /// Once a minute, requeues for settling the cells that a type conflict has kept unsettled, since it may have ended.
+    /// Once a minute, requeues `contestedCells` for settling, since the type conflict or other cause may have ended.
     mutating func retryContestedCells(at settleCut: Stamp, in unsettled: inout WaitingKeys) {
         guard !contestedCells.isEmpty, settleCut > unsettled.cut,
             settleCut.unixMilliseconds > contestedCells.cut.unixMilliseconds + 60_000

@@ -1,5 +1,6 @@
-/// The ordered index of the loose cells of a list, stream, sorted set or document. A hash has one while any of its fields has a deadline; it holds those
-/// fields, the next to expire first.
+/// The ordered index of the loose cells of a list, stream, sorted set or document, or of a hash's expiring fields.
+///
+/// A hash has an order only while any of its fields has a deadline. The field that expires next comes first.
 ///
 /// The order is derived from the cells and appears in no record or state. An element is removed from it before its cell
 /// changes, and reinserted when the frame ends or a command needs the order. So the order never points at a freed
@@ -11,7 +12,7 @@ struct ElementOrder: ~Copyable {
     var tree = OrderedTree()
     /// Hashes of the names whose cells may have changed since the last update.
     var changed: [UInt64] = []
-    /// False after a DEL was rolled back: the next reader rebuilds the order.
+    /// False after a change of many cells, such as the rollback of a DEL. The next reader then rebuilds the order.
     var isKnown = true
     /// For a hash: fields with a deadline up to this time are hidden.
     var hiddenUpToMilliseconds = Int64.min
@@ -71,7 +72,7 @@ extension UnsafeMutablePointer<Collection> {
         unorder(entry, &ownedBytes)
     }
 
-    /// Removes an entry that is about to be freed from the order.
+    /// Takes the entry out of the order, without queueing it for reinsertion. Call before it changes or is freed.
     @inline(__always)
     func unorder(_ entry: Entry, _ ownedBytes: inout Int) {
         guard let order = pointee.order, entry.isOrdered else { return }

@@ -85,7 +85,8 @@ extension KeyHandle {
     @inline(__always)
     var isCollection: Bool { shownCollectionOrStub() != nil }
 
-    /// Removes the key's collections, including hidden ones. Returns whether one was visible.
+    /// Removes the key's collections, including hidden ones, and a string that an expired collection hides. Returns
+    /// whether a collection was visible.
     @discardableResult
     func deleteCollections() -> Bool {
         guard collection == nil, values.anyCollection != nil else { return false }

@@ -1,4 +1,4 @@
-/// Positional reads and writes of lists and sorted sets.
+/// Reads and writes by position or score, for lists, sorted sets and streams.
 import A2Base
 import A2CRDT
 

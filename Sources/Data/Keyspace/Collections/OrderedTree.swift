@@ -1,4 +1,4 @@
-/// A counted B+tree (order-statistic tree) over the elements of a list or a sorted set.
+/// A counted B+tree (order-statistic tree) over a collection's loose cells; see `ElementOrder`.
 ///
 /// The tree finds an element by position, or the position of an element, in logarithmic time. Items compare by `rank`,
 /// then by name. The tree points at the entries of the collection's table and does not own them.

@@ -19,7 +19,8 @@ struct CollectionList {
     var strayEdits = StrayEdits()
     /// A key in this partition has held two types.
     var mayBeContested = false
-    /// Cells that only a type conflict keeps unsettled.
+    /// Cells that the settle cut has passed, but that must not settle yet: because of a type conflict, the deadline of
+    /// their collection, or their own deadline in a database that follows a Redis server.
     var contestedCells = WaitingKeys()
     /// Keys with two types in which the sweep found expired data.
     var expiredContests: Set<DatabaseKey> = []
@@ -167,8 +168,9 @@ extension Partition {
         collections.hasPending = false
     }
 
-    /// Writes the cleanup records that peers' frames have made necessary: it removes types hidden by an expired value,
-    /// the expired part of collections, and consumer groups that outlived a concurrent remove.
+    /// Writes the amendments, which are queued removals that replicate as ordinary writes. The expiry sweep queues the
+    /// types that an expired value hides, and the expired elements of partly expired collections. A peer's DEL of a
+    /// stream or XGROUP DESTROY queues the consumer group cells that this node wrote concurrently.
     public mutating func writeAmendments(_ context: inout ExecutionContext) {
         for key in exchange(&collections.expiredContests, with: []).sorted() {
             withHandle(key, &context) { $0.deleteLosersOfExpired() }

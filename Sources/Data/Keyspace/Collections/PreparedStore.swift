@@ -36,7 +36,7 @@ public final class PreparedStore {
     /// key, and relies on the first record for it.
     private var part = ByteBuffer(capacity: 4096)
     private var firstRecordBytes = 0
-    /// The source keys are watched, and the command holds their partitions.
+    /// The command's source keys. They must be watched (`watch`), and the command must hold their partitions.
     public var sources: [KeyHandle] = []
     /// The collection that has taken the cells.
     private(set) var taker: UnsafeMutablePointer<Collection>?
@@ -138,7 +138,8 @@ public final class PreparedStore {
         return cellCount
     }
 
-    /// Puts the prepared records at the front of `frame`. That is safe because its records so far concern other values.
+    /// Puts the prepared records at the front of `frame`. That is safe because the records already in `frame` concern
+    /// other values.
     func giveRecords(to frame: inout ByteBuffer) {
         records.append(frame.view)
         records.forgetLastPlace()

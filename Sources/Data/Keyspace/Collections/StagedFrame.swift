@@ -16,7 +16,8 @@ public final class StagedFrame {
     private var offset: Int
     private var bookmark: Int
 
-    /// Nil unless the records, which may be incomplete, begin with the clear of a client's collection.
+    /// Nil unless the records, which may be incomplete, begin with the clear of a collection that is neither a quota
+    /// nor in a system database.
     public init?(_ records: ByteView, stamp: Stamp, partition index: Int, of partitions: PartitionArray) {
         var reader = ByteReader(records)
         guard let place = PlainRecord(&reader)?.place, place.part == .whole, place.isInCollection,

@@ -15,7 +15,7 @@ public struct Turns: Sendable {
     /// When `nodes` last changed. Such a change is also followed by a pause.
     public var changedMilliseconds: Int64
 
-    /// The node of each replica id that was taken from the pool.
+    /// The node of each replica id that came from `SpareReplicas`. Any other replica id implies its node.
     public var pooledReplicas: [Replica: UInt8] = [:]
 
     /// The most elements that one pop examines.

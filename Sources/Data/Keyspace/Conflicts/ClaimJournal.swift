@@ -12,7 +12,7 @@ import A2CRDT
 
 public struct ClaimJournal: ~Copyable {
     public struct Intent: Equatable {
-        /// Which changes of the frame become claims. Removals of cells do so in every scope.
+        /// Which writes of the frame become claims. Removals of cells become claims in every scope.
         public enum Scope {
             case removals
             case cells

@@ -39,8 +39,8 @@ extension KeyHandle {
     }
 }
 
-/// The cells of a document, numbered: first the loose ones and then the packed ones, each in the order of their names. A
-/// position in the order of all cells would cost a search of one form for each cell of the other. Valid until the next write.
+/// The cells of a document, numbered: first the loose ones and then the packed ones, each in the order of their names.
+/// One order of all cells would need a search among the packed cells for each loose cell. Valid until the next write.
 public struct OrderedCells {
     private let key: KeyHandle
     private let ranks: ElementRanks
@@ -94,7 +94,7 @@ public struct OrderedCells {
             cell: hash, at: offset, &key.partition.pointee.ownedBytes, derive: derive)
     }
 
-    /// The count that `derive` computes for the named node, cached until any cell of the document changes.
+    /// The count that `derive` computes for the named JSON node, cached until any cell of the document changes.
     public func count(ofNode name: [UInt8], derive: () -> Int) -> Int {
         guard let order = collection.pointee.order, !collection.pointee.isTouched,
             collection.pointee.flaggedHorizon == 0
@@ -109,7 +109,7 @@ public struct OrderedCells {
 /// The lookups of the large containers in a document's cells, by the hash of the cell's name and their offset.
 struct CellLookups {
     private var words: [UInt64: [Int: [UInt32]]] = [:]
-    /// The sizes of large objects that have many edits, by the names of their nodes.
+    /// The sizes of large objects that have many edits, by the names of their JSON nodes.
     fileprivate private(set) var counts: [[UInt8]: Int] = [:]
     private(set) var footprintBytes = 0
 

@@ -56,7 +56,8 @@ struct DraftedKey {
     var hasExactSum = false
     /// No client asked to delete this value, so the clear begins no HyperLogLog epoch.
     var keepsEpoch = false
-    /// A later FLUSHDB in the same frame has rolled back these writes, so the commit skips the key.
+    /// Whether these writes were rolled back, as by a later FLUSHDB or DEL of their collection in the same frame. The
+    /// commit then skips the key.
     var isDropped = false
 
     init(hash: UInt64, table: UnsafeMutablePointer<Table>, database: Int, entry: Entry, old: Entry?) {

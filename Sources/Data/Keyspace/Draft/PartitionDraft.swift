@@ -4,7 +4,7 @@
 import A2Base
 import A2CRDT
 
-/// The net effect of a draft on one partition.
+/// Whether a draft writes cells of a partition, removes cells, or does both.
 public enum DraftKind {
     case writes, writesAndRemoves, removes
 }

@@ -18,8 +18,8 @@ final class ExpirySweep {
     var hasForgotten = false
     /// The number of keys visited since the sweep began.
     private var visited = 0
-    /// The number of keys that this sweep has freed, or only flagged as gone because a member may still lack the
-    /// deadline.
+    /// The number of keys and fields that this sweep has freed, selected for `ExpiredRemoval`, or only flagged as gone
+    /// because they cannot be freed yet.
     private var reclaimed = 0
     /// The earliest time for the next sweep. `restMilliseconds` is the pause between sweeps, which doubles after one
     /// that found little.

@@ -15,8 +15,8 @@ open class DerivedIndex {
     private var dirtyBytes = 0
     /// The bytes of this index that `PartitionIndexes.footprintBytes` currently includes.
     fileprivate var countedBytes = 0
-    /// The number of times that a write has added a dirty key. Reindexing at least as many keys as this count grows
-    /// keeps the list from growing.
+    /// The number of times that a write has added a dirty key. The list of dirty keys does not grow if one key is
+    /// reindexed for each step of this count.
     public fileprivate(set) var writeCount = 0
 
     /// As in Redis, no other database has indexes.
@@ -130,8 +130,8 @@ public struct PartitionIndexes {
 }
 
 extension PartitionDraft {
-    /// A draft announces its writes only at the commit. A query inside the draft must see them earlier, and after a
-    /// rollback the indexes must forget what such a query has read.
+    /// Marks the keys that the draft has written as dirty. A draft announces its writes only at the commit, but a query
+    /// inside the draft must see them earlier, and after a rollback the indexes must forget what such a query has read.
     func markKeysDirty() {
         guard !partition.pointee.indexes.isEmpty, !partition.pointee.draftStamp.isZero else { return }
         var number = partition.pointee.draftedKeys.first

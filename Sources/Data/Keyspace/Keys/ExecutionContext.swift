@@ -1,4 +1,4 @@
-/// Per-loop execution state: the time, a random generator, scratch buffers and counters. It is passed to whichever
+/// A thread's execution state: the time, the draft, scratch buffers and counters. It is passed to whichever
 /// partition is being worked on, so that partitions stay small and the buffers stay in cache.
 import A2Base
 import A2CRDT
@@ -25,12 +25,13 @@ public struct ExecutionContext: ~Copyable {
     public var announcements: [Announcement] = []
     /// Nil unless the context applies frames from connected peers.
     public var streamReceipts: StreamReceipts?
-    /// False while the log is replayed, whose conflicts have been counted before.
+    /// Whether a peer's value that loses to a later local one is announced as a conflict. False while the log is
+    /// replayed, because those conflicts have been counted before.
     public var reportsConflicts = false
     public let audience: Audience
     public var random: SeededRandom
     public var access = AccessClock()
-    /// Reads do not count as accesses: CLIENT NO-TOUCH, OBJECT, TYPE.
+    /// Reads and writes do not update the key's last access, as with CLIENT NO-TOUCH, OBJECT and TYPE.
     public var leavesAccessAlone = false
 
     // Counters since the start of the loop; the server sums them up for INFO.

@@ -8,7 +8,8 @@ extension KeyHandle {
         partition.pointee.corrupt(database: database, key: name, &context.pointee)
     }
 
-    /// The same as `fingerprint`, without a read from the tier. Nil unless the key is cold.
+    /// The same as `fingerprint`, without a read from the tier. Nil unless the handle's key is cold, and the tier has
+    /// hashed it with the same secret `key`.
     public func coldFingerprint(key: (UInt64, UInt64)) -> UInt128? {
         guard partition.pointee.coldBytes > 0, let store = partition.pointee.coldStore, store.fingerprintKey == key,
             let entry = shownEntry, entry.isCold

@@ -239,7 +239,8 @@ extension KeyState {
         // others.
         if state.cell.hasIncrements || !state.cell.resets.isEmpty { handle.collection?.pointee.mayHaveHistories = true }
         handle.table.pointee.setGone(entry, !isMarks && !state.exists(at: handle.nowMilliseconds))
-        // A settled state does not change until the next write; only a type conflict keeps it in general form.
+        // Queue the cell if it has yet to settle, or was held back from settling. Any other state stays as it is until
+        // the next write.
         if waits {
             partition.pointee.unsettled.insert(DatabaseKey(handle.place))
         } else if isHeld {

@@ -87,7 +87,8 @@ extension KeyHandle {
         record.append(to: &context.pointee.records)
     }
 
-    /// Avoids copying a large value that no log and no peer would read.
+    /// Whether the record is left out of the frame, to avoid copying a large value that no log and no peer would read.
+    /// Sets `hasOmittedRecord` if so.
     @inline(__always)
     func omitsRecord(valueBytes: Int) -> Bool {
         guard valueBytes > Limits.backlogFrameBytesMax, !context.pointee.keepsLargeRecords,

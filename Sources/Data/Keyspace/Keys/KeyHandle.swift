@@ -87,7 +87,8 @@ public enum StringValue {
 }
 
 extension KeyHandle {
-    /// The visible cell; nil if it is missing, expired or a collection. Does not count as an access.
+    /// The slot of the visible string or loose element; nil if the cell is missing, expired or packed, or the key shows
+    /// a collection. Does not count as an access.
     @inline(__always)
     func liveEntry() -> SlotPosition? {
         guard let position = table.pointee.find(name, hash) else { return nil }

@@ -205,7 +205,8 @@ struct CellHead {
     }
 }
 
-/// A name in a list or stream. A regular one, which is a single step of `ListName` or a stream entry's, sorts as its numbers.
+/// The name of a cell of a list, stream or document. A *regular* name, which is a single step of `ListName` or the name
+/// of a stream entry, sorts by `prefix`, `major` and `minor`. Any other is *irregular*, and is compared as bytes.
 struct SequenceName {
     let bytes: ByteView
     /// A list element's side in the high byte, or the first two bytes of a stream entry's name. Zero if irregular.

@@ -73,7 +73,7 @@ struct ElementRanks {
         return low
     }
 
-    /// Calls one of the closures with the cell at this position. A packed cell is spelled in `scratch`.
+    /// Calls one of the closures with the cell at this position. A packed cell is decoded into `scratch`.
     @inline(__always)
     func withCell<Result>(
         at place: Int, _ scratch: UnsafeMutablePointer<UInt8>, loose body: (Entry) -> Result,

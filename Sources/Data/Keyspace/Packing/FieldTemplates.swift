@@ -2,7 +2,8 @@
 ///
 ///     templates = (length(1) count of parts(1) name …) …      names and values keep the length prefix that they have in a cell
 ///
-/// An entry with other fields than the first few lists is stored whole.
+/// Only the first `countMax` different lists become templates. An entry that matches none is stored with its field
+/// names.
 import A2Base
 import A2CIntrinsics
 
@@ -32,7 +33,7 @@ struct FieldTemplates {
     mutating func body(of value: ByteView, _ head: inout CellHead, _ scratch: UnsafeMutablePointer<UInt8>) -> ByteView {
         var reader = ByteReader(value)
         let serial = reader.varint()
-        // Spelling must give the same bytes, so the number must be in its shortest form.
+        // Rebuilding the value must give the same bytes, so the number must be in its shortest form.
         guard reader.isValid, !reader.isAtEnd, reader.offset <= 8, reader.offset == 1 || value[reader.offset - 1] != 0,
             value[reader.offset] < 128, value[reader.offset] & 1 == 0
         else { return value }
@@ -81,7 +82,7 @@ struct FieldTemplates {
         bytes.baseAddress.map { ByteView(start: $0 + offset + 1, count: Int($0[offset])) } ?? .empty
     }
 
-    /// Spells the value of an entry that has a template.
+    /// Rebuilds in `scratch` the value of an entry that has a template.
     func value(of head: CellHead, body: ByteView, _ scratch: UnsafeMutablePointer<UInt8>) -> ByteView {
         var offset = 0
         for _ in 1..<head.shape >> 16 { offset += 1 + Int(bytes[offset]) }

@@ -1,7 +1,8 @@
 /// The beginnings of names that neighbouring edits of a document share, so that a block holds only the rest of each name.
 ///
-/// The name of an edit begins with its node and its kind. An element that was inserted among other inserts continues with
-/// most of its neighbours' position. Cells with one prefix are adjacent, so a new cell compares only its two neighbours.
+/// The name of an edit begins with its JSON node and its kind. The name of an array element that was inserted among
+/// other inserts also shares most of its position with its neighbours. Cells with one prefix are adjacent, so a new
+/// cell compares only its two neighbours.
 ///
 /// Invariants:
 ///
@@ -115,7 +116,7 @@ struct NamePrefixes {
         bytes.deallocate()
     }
 
-    /// Spells the whole name of a cell in `scratch`.
+    /// Rebuilds the whole name of a cell, with its prefix, in `scratch`.
     @inline(never)
     func name(of head: CellHead, body: UnsafeMutablePointer<UInt8>, _ scratch: UnsafeMutablePointer<UInt8>) -> ByteView
     {

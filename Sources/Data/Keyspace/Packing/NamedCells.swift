@@ -382,7 +382,8 @@ struct NamedCells {
         }
     }
 
-    /// Gives the members of a small set that are at or below `cut` the latest such stamp of their replica.
+    /// Gives the members of a small set that are at or below `cut` the latest such stamp of their replica. Does nothing
+    /// unless their own stamps take more than a sixteenth of the block.
     mutating func shareStamps(upTo cut: Stamp) {
         guard type == .set, let block = small else { return }
         var latest = VersionVector()

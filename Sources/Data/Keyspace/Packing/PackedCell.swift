@@ -32,7 +32,7 @@ public enum Packing: UInt8, CaseIterable, Sendable {
     var closedBytesMax: Int { self == .tiny ? 64 : 4096 }
 }
 
-/// A decoded cell. Its views point into a block, or into the scratch memory in which they were spelled.
+/// A decoded cell. Its views point into a block, or into the scratch memory into which they were decoded.
 struct PackedCell {
     enum Kind: UInt8 {
         case text

@@ -1,4 +1,4 @@
-/// A block of consecutive cells of a list or of one lane of a stream. It is never empty.
+/// A block of consecutive cells of a list, a document or one lane of a stream. It is never empty.
 ///
 ///     block = header, free space, body link body … link body, free space
 ///

@@ -33,7 +33,7 @@ public struct CausalState: ~Copyable {
     /// The version vector, and the removes that arrived before the writes they remove. This replica's entry may lag behind
     /// `latestOwnStamp`.
     var receiver = MergeContext()
-    /// For each replica, the stamp up to which all its writes have been applied, in any partition.
+    /// For each replica, the stamp up to which this node has applied all its writes, not only those of this partition.
     private(set) var fences = VersionVector()
     /// The progress of each member, which replication passes down together with the cuts.
     public var members = MemberProgress()
@@ -43,7 +43,7 @@ public struct CausalState: ~Copyable {
     /// vector of that frame.
     private var joinedOwnStamp = Stamp.zero
     private var joinedOwnDependencies = VersionVector()
-    /// The number of snapshots being written.
+    /// The number of snapshots and exports that are scanning the partition; see `beginWalk`.
     private var walkers = 0
 
     init(_ replica: Replica, isStandalone: Bool = true) {

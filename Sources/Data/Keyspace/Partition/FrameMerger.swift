@@ -329,7 +329,8 @@ struct FrameMerger {
 
     // MARK: The log of a standalone node
 
-    /// Repeats a frame as this node wrote it while it had no peers: every write is stable at once.
+    /// Replays a frame that was written without peers, by a standalone node or the owner of a strong keyspace. Every
+    /// such write is stable at once.
     @inline(__always)
     func replayStandalone(_ records: ByteView) -> MergeOutcome {
         var reader = ByteReader(records)

@@ -1,11 +1,11 @@
-/// Counts the merge metadata that a partition holds besides keys and values. All are zero on an idle cluster.
+/// Counts the merge metadata that a partition holds. On an idle cluster, all counts but `keptStrings` fall to zero.
 import A2Base
 import A2CRDT
 
 public struct History: Equatable, Sendable {
-    /// Strings in general form that will settle.
+    /// Cells with history that will settle. Despite the name, elements of collections count too.
     public var unsettledStrings = 0
-    /// Strings that keep their history until the next write: partly expired, overflowed by a merge, or in a type
+    /// Cells that keep their history until the next write: partly expired, overflowed by a merge, or in a type
     /// conflict.
     public var keptStrings = 0
     public var deferredKeys = 0

@@ -1,9 +1,10 @@
 /// One of a node's 256 partitions: the keys of 64 consecutive hash slots, their hybrid logical clock and causal
 /// context.
 ///
-/// A partition is the unit of locking. Callers hold the lock; nothing here deals with threads. A write takes a stamp
-/// from the clock, is applied, and leaves its record in the execution context. After the command, the executor encodes the
-/// records as a frame, the unit of logging and replication, and closes the draft.
+/// A strong keyspace has all its keys in one further `Partition`. A partition is the unit of locking. Callers hold the
+/// lock; nothing here deals with threads. A write takes a stamp from the clock, is applied, and leaves its record in
+/// the execution context. After the command, the executor encodes the records as a frame, the unit of logging and
+/// replication, and closes the draft.
 import A2Base
 import A2CIntrinsics
 import A2CRDT
@@ -209,7 +210,7 @@ public struct Partition: ~Copyable {
         resurrectedKeys.noteRemoval(latestOwnStamp)
     }
 
-    /// Adopts the node's cuts and fences. Cells that can settle now wait for `settleWhatIsStable`.
+    /// Adopts the node's cuts and fences. No cell settles until `settleWhatIsStable` is called.
     public mutating func adopt(cut: Stamp, settleCut: Stamp, fences: VersionVector) {
         let settleCut = quarantine?.admits(settleCut: settleCut, in: index) == false ? .zero : settleCut
         causal.adopt(cut: cut, settleCut: settleCut, fences: fences)
@@ -231,7 +232,8 @@ public struct Partition: ~Copyable {
     }
 
     /// A lower bound on the next stamp's time, in Unix milliseconds. It can be ahead of the wall clock after a restart
-    /// or because of a peer's clock. No client-visible behaviour depends on it.
+    /// or because of a peer's clock. The fixed windows of quotas follow it, and so do the generated stream ids of a
+    /// node with peers.
     @inline(__always)
     public var momentMilliseconds: Int64 { causal.clock.unixMilliseconds }
 
@@ -251,8 +253,8 @@ public struct Partition: ~Copyable {
         draftStamp = .zero
     }
 
-    /// Ends a command that has written no frame. It may have touched a collection, as SREM of a missing member does, and
-    /// the next frame must not count as a write of that collection.
+    /// Ends a command that has written no frame. The command may have touched a collection, as SREM of a missing member
+    /// does. Without this call, the next frame would count as a write of that collection.
     @inline(__always)
     public mutating func closeEmptyDraft() {
         claims.dropDrafted()

@@ -1,9 +1,10 @@
-/// Compaction at causal stability: processes the queues of unsettled cells as the settle cut advances.
+/// Settling, which folds causally stable history: processes the queues of unsettled cells as the settle cut advances.
 import A2Base
 import A2CRDT
 
 extension Partition {
-    /// Compacts causally stable history. Each call handles only a share of the compact counters.
+    /// Settles the cells that the settle cut has passed, and drops spent resets. Each call handles only a slice of
+    /// `waitingCounters`. While the settle cut stalls, the call also prunes the queues.
     public mutating func settleWhatIsStable(_ context: inout ExecutionContext) {
         collections.retryContestedCells(at: settleCut, in: &unsettled)
         settleHistories(&context)
@@ -32,7 +33,7 @@ extension Partition {
     private mutating func settleHistories(_ context: inout ExecutionContext) {
         guard !unsettled.isEmpty, isStandalone || settleCut > unsettled.cut else { return }
         for key in unsettled.take(at: settleCut) {
-            // A handle would read a value from the tier. Its next load queues the cell again.
+            // Skip a cell that is in the tier, because a handle would load it. The next load queues the cell again.
             guard key.withPlace({ looseEntry(at: $0)?.kind == .general }) else { continue }
             withHandle(key, &context) { handle in
                 guard let entry = handle.slot?.entry, entry.kind == .general else { return }
@@ -61,8 +62,8 @@ extension Partition {
 
     /// Drops one slice of the counter resets that are no longer needed. Returns whether more may be ready.
     ///
-    /// `hasAllOwnWrites`: every frame that this replica ever wrote is here. Otherwise a peer may still return one that
-    /// continues a run.
+    /// `hasAllOwnWrites`: every frame that this replica ever wrote is here. Otherwise a peer may still send back a lost
+    /// frame that continues a run of increments, which needs its reset.
     @discardableResult
     public mutating func dropSpentResets(hasAllOwnWrites: Bool, _ context: inout ExecutionContext) -> Bool {
         if spentResets.isEmpty { return false }

@@ -26,7 +26,7 @@ extension Partition {
         }
     }
 
-    /// Visits all keys of the bucket that contains a random position.
+    /// Visits the unexpired keys of the whole bucket that contains `position`, which the caller chooses at random.
     public mutating func sampleKeys(
         database: Int, at position: UInt64, nowMilliseconds: Int64, _ body: (WalkedKey) -> Void
     ) {

@@ -3,9 +3,10 @@
 /// A key is due when its local patches have doubled since the last packing and take more memory than the value. A key's
 /// memory thus stays proportional to its value, and packing has constant amortized cost per write.
 ///
-/// Patches are packed only if no member can have removed some of them or written between them. The unreachable member
-/// has not seen them, because they are more than ten seconds above the cut. Every connected member has them, and this
-/// node has all of those members' concurrent writes. In a healthy cluster nothing is that far above the cut.
+/// Patches are packed only if no member can have removed some of them or written between them. Packing matters while a
+/// member is unreachable. That member has not seen the patches, because they are more than ten seconds above the stable
+/// cut. Every connected member has them, and this node has all of those members' concurrent writes. In a healthy
+/// cluster nothing is that far above the cut.
 import A2Base
 import A2CRDT
 

@@ -197,7 +197,8 @@ public final class Quarantine: Sendable {
         }
     }
 
-    /// Whether anti-entropy would copy a skipped write back with a peer's state of a cell. Its key is then written anew.
+    /// Whether anti-entropy must refuse a peer's state of a cell, because that state would bring a skipped write back.
+    /// If so, this method also schedules the repair of the key.
     func refuses(_ theirs: KeyState, over own: KeyState, at place: CellPlace, in partition: Int) -> Bool {
         let target = Target(database: place.database, name: place.key.array, type: place.type)
         guard theirs.modified >= own.modified, !target.isOfQuota else { return false }
@@ -271,7 +272,8 @@ public final class Quarantine: Sendable {
 
     // MARK: The files
 
-    /// Removes and returns the records of the skipped frames that have not been saved yet, for a bug report.
+    /// Removes and returns the records of the skipped frames that have not been saved yet. The caller saves them for a
+    /// bug report, and so that a later process can finish the repair.
     public func takeUnsavedRecords() -> [(culprit: Culprit, records: [UInt8])] {
         change { choices in
             choices.indices.compactMap { index in
@@ -350,7 +352,8 @@ public final class Quarantine: Sendable {
     }
 
     /// Whether the partition may settle up to `settleCut`. False while the repair of a skipped write is unfinished,
-    /// because it needs the history that settling would fold.
+    /// because the repair needs the history that settling would fold. Otherwise this method also forgets the rewrites
+    /// that `settleCut` covers.
     func admits(settleCut: Stamp, in partition: Int) -> Bool {
         choices.withLock { choices in
             let own = choices.indices.filter { choices[$0].partition == partition && choices[$0].culprit.isWrite }
@@ -429,7 +432,8 @@ extension Quarantine.Progress {
 extension Quarantine.Choice {
     fileprivate var hasWork: Bool { progress.targets != nil || !overtaken.isEmpty }
 
-    /// A removal that has not seen all of the replaced writes loses against them, and so against the repair.
+    /// The removals in `record` whose author had seen all writes that a repair has replaced, but not the repair itself.
+    /// A removal that has not seen them all is left out: it would have lost even without the repair.
     fileprivate func overtakenRemovals(in record: Record, of frame: FrameContext) -> [OvertakenRemoval] {
         var cells: [DatabaseKey] = []
         switch record {

@@ -107,7 +107,8 @@ public struct KeyRepair {
     private func differingCells(of key: DatabaseKey, skipped: Stamp, _ records: [SkippedRecord]) -> [DatabaseKey]? {
         let cells = records.map(\.cell)
         guard key.type != .string, !cells.isEmpty, !cells.contains(where: { $0.part == .deadline }) else { return nil }
-        // The first write of a collection clears it, although there is nothing to remove.
+        // The write that creates a collection also has a clear, which removes nothing. So a clear counts only if the
+        // collection has older writes.
         let hasCleared = cells.contains { $0.part == .whole } && withHandle(of: key) { $0.hasPart { $0 < skipped } }
         return hasCleared ? nil : cells.filter { $0.part == .element }
     }
@@ -203,7 +204,7 @@ public struct KeyRepair {
         }
     }
 
-    /// Takes all tokens from the strict budgets of the partition. Returns the names of those that had any.
+    /// Takes away this node's tokens of each strict budget in the partition. Returns the budgets of which it had any.
     public func emptyBudgets(_ coordinator: QuotaCoordinator, steadyMilliseconds: Int64, commit: () -> Void)
         -> [DatabaseKey]
     {

@@ -103,7 +103,8 @@ struct Meter {
         }
     }
 
-    /// After a transfer the bucket refills more slowly, so it may need a whole period again.
+    /// Call when this node has given tokens away. With the smaller share the bucket refills more slowly, so the period
+    /// after which it counts as full starts again.
     mutating func noteTransfer(_ now: QuotaTime) {
         if case .bucket(let missing, let upTo, let lastUse) = kind {
             kind = .bucket(missing: missing, refilledUpTo: upTo, lastUse: max(lastUse, now.steady))

@@ -29,7 +29,7 @@ public struct QuotaRest: Equatable, Sendable {
     }
 }
 
-/// The nodes among which every rate is divided, as this node knows them.
+/// The nodes among which quotas are divided, as this node knows them.
 public struct QuotaRoster: Equatable, Sendable {
     /// On spread data, a node has a share only in the quotas of the partitions that it holds.
     public struct Copies: Equatable, Sendable {

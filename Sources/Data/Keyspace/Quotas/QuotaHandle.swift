@@ -63,7 +63,8 @@ public struct QuotaHandle {
     private static func open(_ key: KeyHandle, _ coordinator: QuotaCoordinator, _ now: QuotaTime) -> QuotaAccount {
         let roster = coordinator.roster(of: key)
         let booking = key.quotaLedger.booking(of: roster.own.node)
-        // If no rule is known, the ledger only has parts to return, and an arbitrary rate serves for that.
+        // If no rule is known, the account is needed only to give transferred parts back, and any rate will do for
+        // that.
         guard
             let rule = booking?.rule ?? key.quotaRule
                 ?? QuotaRule(.sliding, limit: 1 << 20, windowMilliseconds: QuotaRule.unbookedMillisecondsMax)
@@ -309,7 +310,8 @@ extension KeyHandle {
                     among: roster, steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds)
     }
 
-    /// QUOTASET. `left` is for a restored budget. Returns false, changing nothing, if the budget cannot be made yet.
+    /// Sets the key's rule, for QUOTASET. `left` is the opening balance of a new budget that is being restored. Returns
+    /// false, changing nothing, if the budget cannot be made yet.
     public func setQuota(
         _ rule: QuotaRule, left: Int64? = nil, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64
     )

@@ -1,8 +1,8 @@
 /// The policy for rebalancing shares: demand estimates, offers, requests and pledges. It cannot violate a limit.
 ///
-/// The only loss is tokens that are idle in one region while another denies requests. So when a node runs short on a
-/// key, all nodes advertise what they can spare, and the node requests a transfer from one with an offer. If there is
-/// no offer it denies at once and sends nothing.
+/// A poor division only wastes tokens: they are idle in one region while another denies requests. So when a node runs
+/// short on a key, all nodes advertise what they can spare, and the node requests a transfer from one with an offer. If
+/// there is no offer it denies at once and sends nothing.
 import A2Base
 import A2CRDT
 
@@ -124,7 +124,8 @@ extension QuotaHandle {
         return account.demand.isAsking
     }
 
-    /// Records that the request was denied, for the finding quotas-denied.
+    /// Call when a request is denied. If an absent member holds tokens of the rate, the denial counts for the finding
+    /// quotas-denied.
     public func noteDenial() {
         if account.share.hasAbsentHolder { coordinator.noteNeedlessDenial(steady: now.steady) }
     }
@@ -139,7 +140,8 @@ extension QuotaHandle {
         coordinator.call(for: account.key)
     }
 
-    /// Marks an approximate quota's booking as stale.
+    /// Marks an approximate quota's booking as stale, and asks the peer thread to rewrite it. Does nothing on a lone
+    /// node.
     func noteNews() {
         guard !account.share.isAlone, !exchange(&account.spending.hasNews, with: true), !account.demand.isListed else {
             return

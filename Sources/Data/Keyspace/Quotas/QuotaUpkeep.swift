@@ -1,4 +1,4 @@
-/// Garbage collection of unused quotas, without cluster-wide coordination.
+/// The periodic upkeep of quotas (write-offs, debts, garbage collection), and the handover of a leaving node's shares.
 ///
 /// An idle node returns what was transferred to it. It then removes its own counter, which is 0, so no share changes
 /// whatever other nodes write concurrently. This runs on the peer thread, because it makes transfers.
@@ -134,9 +134,9 @@ extension QuotaHandle {
     /// Prepares for this node to drop the partition. Returns whether the other holders can divide this node's share
     /// now.
     ///
-    /// They respect the node's booking with a margin for wrong clocks, which would be long compared with a short
-    /// period. So for a short period the node waits until its tokens are replenished, and keeps transferring those that
-    /// become free.
+    /// The other holders leave the node's booked tokens unused, with a margin for wrong clocks that would be long
+    /// compared with a short period. So for a short period the node waits until its tokens are replenished, and keeps
+    /// transferring those that become free.
     public func handOver() -> Bool {
         if rule.kind == .budget { return bequeath() }
         let isLong = rule.periodMilliseconds > 2 * Double(QuotaTime.wallErrorMillisecondsMax)

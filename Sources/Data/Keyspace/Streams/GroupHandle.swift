@@ -129,7 +129,7 @@ public struct GroupHandle {
         stream.read(StreamName.reclaimed.prefix(name, then: id.bytes)) ?? first
     }
 
-    /// Visits in id order until `body` returns false. `body` must not write.
+    /// Visits the pending entries from `id` on, in id order, until `body` returns false. `body` must not write.
     public func forEachPending(from id: StreamID = .zero, _ body: (StreamID, StreamClaim) -> Bool) {
         let end = stream.places(under: StreamName.pending.prefix(name)).upperBound
         let hasReclaimed = !stream.places(under: StreamName.reclaimed.prefix(name)).isEmpty
@@ -252,7 +252,8 @@ extension StreamHandle {
     /// Whether the stream has records of XADD with IDMP, expired or not.
     public var hasIdempotentAdds: Bool { !places(under: [StreamName.idempotentOrder.rawValue]).isEmpty }
 
-    /// CREATE and SETID: the group skips the entries up to `id` that this node has seen, and receives all others.
+    /// Creates or repositions a group, for XGROUP CREATE and SETID. The group skips the entries up to `id` that this
+    /// node has seen, and receives all others.
     public func startGroup(_ name: ByteView, at id: StreamID, entriesRead: Int64) {
         var start = GroupStart(id, top: ledger.top, entriesRead: entriesRead)
         if let former = group(name) {

@@ -19,7 +19,8 @@ public struct StreamHandle {
         cells.key.isStandalone ? id : id.ownFromHere(cells.key.partition.pointee.replica)
     }
 
-    /// The first id of the current time. It is never before a fence that this node has promised, which ORDERED readers rely on.
+    /// The first id of the current millisecond. The id is never before a fence that this node has promised, or ORDERED
+    /// readers that have passed the fence would miss the entry.
     public var currentID: StreamID {
         let promised = cells.key.isStandalone ? 0 : cells.key.partition.pointee.momentMilliseconds
         let context = cells.key.context

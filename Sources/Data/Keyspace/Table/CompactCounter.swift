@@ -137,8 +137,8 @@ struct CompactCounter {
         isBaseSettled = false
     }
 
-    /// Applies a reset of the dot's replica, unless a later one is present. This and the following methods return false
-    /// if the result does not fit, and leave the value unusable.
+    /// Applies a reset of the dot's replica, unless a later one is present. `raise` and `insert` return false if the
+    /// counter would need more than `partsMax` parts, and then leave it unusable.
     mutating func raise(_ dot: Stamp, sum: Int64) -> Bool {
         if let present = reset(of: dot.replica) {
             guard dot > parts[present].last else { return true }
@@ -181,8 +181,8 @@ struct CompactCounter {
         if let index = reset(of: dot.replica), parts[index].last == dot { remove(index) }
     }
 
-    /// Compacts causally stable history. Returns false if the general form is needed, as when the cut has passed the
-    /// deadline or the sum overflows.
+    /// Folds the history up to `cut`, which must be causally stable. Returns false if the general form is needed, as
+    /// when the cut has passed the deadline or the sum overflows.
     mutating func settle(_ cut: Stamp) -> Bool {
         let deadline = deadline
         if let deadline, deadline <= cut.unixMilliseconds { return false }
@@ -376,7 +376,7 @@ extension Entry {
     @inline(__always)
     var counterExists: Bool { counterFlags & CompactCounter.flagExists != 0 }
 
-    /// Whether it has EXPIREs or kept deadlines, in force or not.
+    /// Whether the counter has EXPIREs or kept deadlines, in force or not.
     @inline(__always)
     var counterHasDeadlineMarks: Bool { counterFlags & CompactCounter.flagDeadlineMarks != 0 }
 

@@ -1,7 +1,7 @@
 /// A large value in a reference-counted block, so that a reply can send it without a copy while the key changes.
 ///
 /// Layout: reference count, length, capacity, then the bytes. The entry holds one reference, and each unsent reply
-/// another. It is written only while the count is one.
+/// another. The bytes are changed only while there is one reference.
 import A2Base
 import A2CIntrinsics
 import Synchronization

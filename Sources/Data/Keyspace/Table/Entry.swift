@@ -1,4 +1,4 @@
-/// One key and its value in one allocation.
+/// One key, or one loose cell of a collection, with its value in one allocation.
 ///
 ///     0  stamp        u64   the latest write; for a plain string also its dot
 ///     8  access       u32   LRU seconds or LFU counter and minutes
@@ -71,7 +71,7 @@ public struct Entry {
         nonmutating set { flags = newValue ? flags | Self.flagRaw : flags & ~Self.flagRaw }
     }
 
-    /// The entry is in the partition's settle queue. It may have become plain since.
+    /// The entry is queued in the partition's `WaitingCounters`. The entry may have become plain since it was queued.
     @inline(__always)
     var waits: Bool {
         get { flags & Self.flagWaits != 0 }

@@ -1,4 +1,4 @@
-/// The heap object that holds a key's unsettled history.
+/// The heap object that holds a cell's unsettled history.
 ///
 /// The state's size counts as the partition's memory: while a member is unreachable, histories may be most of the data.
 import A2Base
@@ -175,13 +175,14 @@ struct InPlaceString {
     }
 
     /// Takes the block that `keepForNextDraft` has kept, if any; its reference passes to the caller. Read the value
-    /// first, because that drops an outdated block.
+    /// first: a read drops the block if an expiry has made it outdated.
     func takeDraftBlock() -> CountedBlock? {
         key.partition.pointee.shownBytes -= general.draftBlock?.footprintBytes ?? 0
         return general.draftBlock.take()
     }
 
-    /// Like `mergeInPlace`, for a record with packs. Not an access; notifies watchers only if the value changes.
+    /// Applies `merge`, which merges a record with packs, to the state in place. This does not count as a use of the
+    /// key, and notifies watchers only if the visible value changes.
     func repack(_ merge: (inout KeyState) -> Void) {
         let before = general.stateBytes
         let isChange = general.repack(merge)

@@ -174,8 +174,8 @@ struct MarkedValue {
         if !losers.isEmpty { a2_memory_copy(start + bytes - losers.count, losers.start, losers.count) }
     }
 
-    /// Stores it as `KeyState.settle` or `settleMarks` would leave it. Returns false, and changes nothing, if the
-    /// general path is needed.
+    /// Settles the value up to the settle cut, with the same result as `KeyState.settle` or `settleMarks`, and stores
+    /// it. Returns false, and changes nothing, if the general path is needed.
     mutating func settleAndStore(at position: SlotPosition?, for handle: KeyHandle) -> Bool {
         let isStandalone = handle.partition.pointee.isStandalone
         let cut = isStandalone ? modified : handle.partition.pointee.settleCut

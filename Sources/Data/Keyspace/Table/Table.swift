@@ -1,4 +1,4 @@
-/// The hash table of one database in one partition, ordered by hash.
+/// The hash table of one database in one partition, or of one collection's loose cells, ordered by hash.
 ///
 /// A bucket is one cache line: seven tags and a control byte, then seven slots; a full bucket turns its last slot into
 /// a link to an overflow bucket. Bucket i of n holds exactly the i-th n-th of the hash space, so buckets are in hash
@@ -319,7 +319,7 @@ struct Table: ~Copyable {
         if oldBucketCount <= 32 { move(bucketsMax: oldBucketCount, &arena, pages) }
     }
 
-    /// Shrinks the table if most buckets are empty. Called after bulk removals and when idle.
+    /// Shrinks the table if most buckets are empty.
     mutating func shrinkIfSparse(_ arena: inout Arena, _ pages: PageSource) {
         guard !isMoving, bucketCount > 16, count * 2 < bucketCount * Self.entriesPerBucketMin else { return }
         var smaller = Self.size(below: bucketCount)

@@ -157,7 +157,8 @@ extension WaitingCounters.Place {
         }
     }
 
-    /// Settles the cells that wait here. One that was written after the cut goes to the end of the queue.
+    /// Settles the queued cells that have this item's hash. One that was written after the cut goes to the end of the
+    /// queue.
     func settle(upTo cut: Stamp, _ partition: inout Partition, _ context: inout ExecutionContext) {
         if let owner = owner(in: partition.tables), owner.waits {
             if settlesClosed(owner, upTo: cut, &partition) { return }

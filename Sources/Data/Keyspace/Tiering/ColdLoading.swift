@@ -1,4 +1,4 @@
-/// Brings cold values back. A load is not a write: it changes no stamp and announces nothing.
+/// Loads values from the tier. A load is not a write: it changes no stamp and announces nothing.
 ///
 /// A load first *borrows* the value, and keeps the stub and the record. At the end of the command or frame the value
 /// either stays in memory, or the stub replaces it again. It stays if it may have been written, or if this is at least
@@ -22,11 +22,12 @@ struct ColdKeys {
     /// The total bytes of the partition's records in the tier.
     var recordBytes = 0
 
-    /// The memory that the store needs to find a record.
+    /// The memory that the tier needs for each record's place in its file.
     static var addressBytes: Int { 8 }
 }
 
-/// The state of a collection that was cold when it was opened.
+/// Whether an open collection is borrowed from the tier, and whether it has been read before since the `SpillHand`
+/// passed it.
 enum Loan: UInt8 {
     case none
     case firstRead
@@ -130,7 +131,7 @@ extension Partition {
         entry.isClosed && ClosedCollection(owner: entry).hasColdHistories(after: settleCut)
     }
 
-    /// Removes a cold key without reading it, if the clear covers all its writes. Returns whether it does.
+    /// Removes a cold key without reading it, if the clear covers all its writes. Returns whether the key was removed.
     mutating func clearCold(
         at position: SlotPosition, database: Int, by frame: FrameContext, _ context: inout ExecutionContext
     ) -> Bool {

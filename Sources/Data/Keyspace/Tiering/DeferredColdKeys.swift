@@ -1,7 +1,7 @@
 /// The cold keys that a walk of a partition has put off, so that it reads them in the order of the tier's file.
 ///
-/// A `Spiller` writes runs of one partition's values, so that order needs one read for many keys. The walk visits a
-/// deferred key as it is by then, which is no different from reaching it later. A key is known by its hash.
+/// A `Spiller` writes runs of one partition's values, so in the file's order one read fetches many keys. The walk
+/// visits a deferred key as it is by then, which is no different from reaching it later. A key is known by its hash.
 import A2Base
 
 public struct DeferredColdKeys: Sendable {

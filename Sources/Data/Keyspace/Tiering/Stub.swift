@@ -8,8 +8,8 @@
 /// whole.
 ///
 /// The record of a string or a closed collection is the image of its entry. That of an open collection has an image for
-/// each cell. The image of a `GeneralState` has the bytes of `StateCodec`. Records never outlive the process, so this is
-/// no format.
+/// each cell. The image of a `GeneralState` has the bytes of `StateCodec`. Records never outlive the process, so their
+/// layout can change without a `FormatLevel`.
 import A2Base
 import A2CIntrinsics
 import A2CRDT

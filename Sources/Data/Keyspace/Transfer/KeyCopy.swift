@@ -1,4 +1,4 @@
-/// The visible value of a key, or some of its elements, on the way between a strong keyspace and other partitions.
+/// The visible value of a key, or some of its elements, as a conversion copies it or a `KeyRepair` rewrites it.
 ///
 /// As with COPY, the cells keep their names. A DUMP would lose the state of a stream that has several writers.
 ///

@@ -2,7 +2,8 @@
 ///
 ///     states   = version(1) settleCut(8) entry …     entries as `StateExport` writes them
 ///
-/// Version vectors cannot decide here. The state with the later last record wins, and the caller decides a tie.
+/// Both nodes have the same version vector, so that cannot say which state is newer. The state with the later last
+/// record wins, and the caller decides a tie.
 import A2Base
 import A2CRDT
 
@@ -95,7 +96,8 @@ public struct KeyStates {
         return .joined(keysChanged: adoptedCount)
     }
 
-    /// Stores states from the log, which have won before. A snapshot may already show a cell with further writes.
+    /// Replays logged states that `adopt` has stored before. The snapshot may already have further writes to a cell, so
+    /// a logged state wins a tie only if it covers all writes of the local one.
     public func replay(
         in partition: UnsafeMutablePointer<Partition>, _ context: UnsafeMutablePointer<ExecutionContext>
     ) -> StateJoinOutcome {

@@ -29,7 +29,7 @@ public struct KeyDigest: Equatable, Sendable {
     public var cellCount = 0
 }
 
-/// The sums that were computed last, and when they are valid.
+/// The digest that was computed last, and the version vector and times for which it is valid.
 struct DigestCache {
     var versions = VersionVector()
     var digest: PartitionDigest?

@@ -1,6 +1,7 @@
 /// Computes the digests that two nodes compare for anti-entropy, in slices so that clients are not blocked.
 ///
-/// A write between two slices aborts a survey of the total. The others go on, and are valid for the keys not written.
+/// A write between two slices aborts a survey of the total. The others go on, and are valid for the keys not written. A
+/// state join or a repair aborts every survey.
 import A2Base
 import A2CRDT
 
@@ -12,14 +13,15 @@ public struct PartitionSurvey {
         case buckets(KeyBuckets)
         /// Fills `keys`.
         case keys(KeyBuckets, wanted: Set<Int>)
-        /// Divides the cells of a key into ranges by a hash that all nodes share. Fills `ranges`, and `states` with the cells
-        /// of the wanted ranges.
+        /// Divides the cells of a key into ranges by a hash that all nodes share. If `wanted` is empty, fills `ranges`
+        /// with a sum for each range. Otherwise fills `states` with the cells of the wanted ranges.
         case ranges(database: Int, key: [UInt8], count: Int, wanted: Set<Int>)
     }
 
     /// The digest's `versions` is zero unless the survey completed.
     public private(set) var digest = PartitionDigest()
-    /// Covers every write that the survey has seen. Nil unless it completed.
+    /// A version vector that covers every write that the survey has seen. Nil unless the survey has scanned the whole
+    /// partition, and also nil if a key may hold a write beyond the vector.
     public private(set) var finalVersions: VersionVector?
     public private(set) var keys: [KeyDigest] = []
     public private(set) var ranges: [UInt32] = []

@@ -10,9 +10,9 @@
 ///     entry    = 16 + (1 deadline · 2 integer · 4 raw), place stamp(8) [deadline(8)] value or integer(8)
 ///              | 32 place state | 48 hash(8): a cell at this place is here, and was left out
 ///
-/// The receiver's version vector advances only to the head's, which is older than every key. A slice's keys are joined
-/// with the slice's own vector, taken when it was written. Name hashes are salted, so that clients cannot craft
-/// collisions.
+/// The receiver's version vector advances only to the head's, which was taken before any key was exported. A slice's
+/// keys are joined with the slice's own vector, taken when it was written. Name hashes are salted, so that clients
+/// cannot craft collisions.
 import A2Base
 import A2CRDT
 
@@ -66,7 +66,8 @@ public struct StateExport: Sendable {
         if readsAhead { readAhead = ReadAhead() }
     }
 
-    /// Call once, before the first slice. Each call needs the partition locked.
+    /// Writes the state's head. Call once, before the first slice. The partition must be locked here and in
+    /// `writeSlice`.
     public mutating func writeHead(_ partition: UnsafeMutablePointer<Partition>, into out: inout ByteBuffer) {
         let versions = partition.pointee.versions
         if !request.isEmpty { since = firstNews(versions) }

@@ -54,7 +54,7 @@ struct StateJoiner {
     /// Call after the last cell.
     func finish(latestWrite: Stamp) {
         partition.pointee.settleTouched(latestWrite)
-        // A state does not list the keys that its sender has removed.
+        // A state does not list the keys that its sender has removed, so assume that its latest write was a remove.
         partition.pointee.resurrectedKeys.noteRemoval(head.context.versions.stamps.max() ?? .zero)
         partition.pointee.resurrectedKeys.noteKept(from: keptFrom)
         partition.pointee.causal.advance(over: self)
@@ -314,7 +314,8 @@ struct StateJoiner {
 }
 
 extension StateHead {
-    /// A plain cell that the sender has not seen stays, whether or not the state lists it.
+    /// Whether the join cannot remove this local cell, even if the state does not list it: the cell is one write that
+    /// the sender has not seen, and the sender has no pending removes.
     func leavesAlone(_ entry: Entry) -> Bool {
         !entry.isUnsettled && !context.covers(entry.stamp) && context.deferred.isEmpty && context.pendingClears.isEmpty
     }

@@ -1,5 +1,7 @@
-/// Decodes the output of `StateExport`. A state is fully validated before use, so a corrupt one changes nothing. For
-/// any input, decoding terminates and takes no more memory than the input.
+/// Decodes the output of `StateExport`.
+///
+/// A state is fully validated before use, so a corrupt one changes nothing. For any input, decoding terminates and
+/// takes memory only in proportion to the input.
 import A2Base
 import A2CRDT
 
@@ -33,7 +35,7 @@ public enum StateEntry {
     case name(UInt64)
 }
 
-/// A string or a number with a single write and no history.
+/// A cell with a single write and no history: the value of a string, or one element of a collection.
 public struct PlainEntry {
     public var place = CellPlace(database: 0, key: .empty)
     public var stamp = Stamp.zero
@@ -127,7 +129,7 @@ extension ByteView {
     }
 }
 
-/// A sequential reader of a state, for tools that inspect one without joining it.
+/// A sequential reader of a state, for callers that need only its head, or inspect it without joining it.
 public struct StateReader {
     public enum Item {
         /// The sender's causal context for the keys that follow. The pending removes are the head's.

@@ -7,7 +7,8 @@ public enum BackupState: Equatable, Sendable {
     /// The directory was made from a snapshot of a cluster that may still run, and has that cluster's backup schedule.
     /// It sends no backup until the cluster's backup request differs from `request`.
     case held(request: String)
-    /// Backup `id` is being sent. This is saved before each shipment, so the store has at most `shipmentCount` of them.
+    /// Backup `id` is being sent. The state is saved before each shipment, so the backup store has at most
+    /// `shipmentCount` shipments of this backup.
     case sending(id: String, shipmentCount: Int)
     /// Like `sending`, but the directory has since been rolled back or repaired. Its log lacks writes made after the
     /// last shipment, so the next backup must not claim to cover that time.
@@ -15,7 +16,7 @@ public enum BackupState: Equatable, Sendable {
 
     public static let fileName = "backup"
 
-    /// Nil if the directory has never sent a backup.
+    /// Nil if the file is missing, as in a directory that has never sent a backup, or if it cannot be read.
     public init?(in directory: String) {
         guard let line = try? Files.firstLine(of: FileNames.join(directory, Self.fileName)) else { return nil }
         let words = line.split(separator: " ")

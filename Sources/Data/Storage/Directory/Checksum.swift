@@ -1,4 +1,4 @@
-/// CRC32C, and hexadecimal formatting for error messages.
+/// CRC32C, hexadecimal formatting for error messages, and searches for bytes that are not zero.
 import A2Base
 import A2CIntrinsics
 

@@ -12,8 +12,8 @@
 ///     quarantine      the writes that it skips and the keys that it drops; `skipped-*` has the records of each write
 ///     a2-restore.*/   only during a restore, see `replaceState`
 ///
-/// The identity is created last and marks a new directory as complete. After an earlier crash, the next start finishes
-/// it.
+/// The identity is created last and marks a new directory as complete. If the process crashes before that, the next
+/// start finishes creating the directory.
 import A2Base
 
 public struct DataDirectory: ~Copyable {

@@ -1,4 +1,4 @@
-/// The identity file: a node's ids and its clock lease. It is the only file overwritten in place, about once a second.
+/// The identity file: a node's ids, clock lease and member table. It is overwritten in place about once a second.
 ///
 ///     preamble(16) capacity(8) crc(4), zeros to 4096; then two copies, each `capacity` bytes apart
 ///     copy      sequence(8) length(4) crc(4), then `length` bytes of payload, then the annex if there is one
@@ -6,7 +6,8 @@
 ///               clusterLength(4) cluster blobLength(4) blob
 ///     annex     length(4) crc(4), then `length` bytes of `KeptRuns`; the checksum continues that of the copy
 ///
-/// Release 0.11 neither reads nor writes the annex. Its writes change the copy's checksum, which voids an earlier one.
+/// Release 0.11 neither reads nor writes the annex. Its writes change the copy's checksum, which invalidates an annex
+/// that was written before.
 ///
 /// A renewal writes one copy, syncs, writes the other, and syncs. So a crash tears at most one copy, and at rest both
 /// are equal: later corruption of one never restores an earlier lease. The copy with the higher sequence wins. When the
@@ -69,7 +70,7 @@ public struct Identity: Equatable, Sendable {
 }
 
 public struct IdentityFile: ~Copyable {
-    /// The owner of this value may substitute another `Disk` that accesses the same files.
+    /// The caller may substitute another `Disk` that accesses the same files.
     public var disk: any Disk
     private let path: String
     private let directory: String

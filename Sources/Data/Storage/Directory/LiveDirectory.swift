@@ -76,7 +76,8 @@ public struct LiveDirectory {
             }
     }
 
-    /// Whether a listing can contain the path. Paths from a client, a node or a backup have to pass this.
+    /// Whether a listing can contain the path. A path from a client, a node or a backup must pass this test, or it
+    /// could name a file outside the history.
     public static func isListable(_ path: String) -> Bool {
         var parts = path.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         if parts.count > 2, parts[0] == StrongPaths.rootName, UInt64(parts[1], radix: 16) != nil {

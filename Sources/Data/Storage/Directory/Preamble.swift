@@ -1,4 +1,4 @@
-/// The first 16 bytes of every file, in every version: its type, its format version, and their checksum.
+/// The first 16 bytes of each versioned file, in every version: its type, its format version, and their checksum.
 ///
 ///     magic(8) version(4) crc(4)
 ///

@@ -26,7 +26,7 @@ public struct StorageError: Error, Equatable, Sendable {
     public let offset: Int?
     /// A clause that follows the file's name: "the checksum of the header does not match".
     public let reason: String
-    /// Suggested commands, each with what it does.
+    /// What the operator can do, one suggestion in each element.
     public let advice: [String]
 
     public init(_ kind: Kind, _ path: String, at offset: Int? = nil, _ reason: String, advice: [String] = []) {
@@ -56,7 +56,7 @@ public struct StorageError: Error, Equatable, Sendable {
         return nil
     }
 
-    /// The disk or the quota is exhausted, which may be temporary.
+    /// The disk space or the file system's quota is exhausted, which may be temporary.
     public var isFull: Bool { errno == Self.noSpace || errno == Self.quotaExceeded }
 
     /// The limit of open files is reached, so a file was not opened. That says nothing about the disk.

@@ -1,7 +1,7 @@
 /// A data directory's history: the log, and the points from which it can be replayed.
 ///
-/// The node may be running. The archive maps every file when it opens, so the node may delete them afterwards. It ends
-/// with the last batch that was complete at that time.
+/// The node may be running. The archive maps or copies every file when it opens, so the node may delete them
+/// afterwards. The archive ends with the last batch that was complete at that time.
 
 import A2Base
 

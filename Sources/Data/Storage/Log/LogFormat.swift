@@ -75,8 +75,8 @@ public struct LogOwner: Equatable, Sendable {
         self.incarnation = incarnation
     }
 
-    /// If the low byte of the replica id is the node id, it is left out. Format level 1 stored every replica id that
-    /// way.
+    /// If the low byte of the replica id equals the node id, the replica id is stored without that byte. Format level 1
+    /// stored every replica id that way.
     func encode(to out: inout ByteBuffer) {
         out.append(littleEndian: node)
         out.append(littleEndian: replica & 255 == node ? replica >> 8 : replica)

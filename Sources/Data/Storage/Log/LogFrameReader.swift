@@ -1,7 +1,7 @@
 /// Reads this node's own frames from the log, batch by batch, for a peer that is catching up.
 ///
-/// The log is being written meanwhile, and segments may be removed. Open ones stay readable; a missing or unreadable
-/// one after that ends the catch-up with an error.
+/// The log is being written meanwhile, and segments may be removed. The segment that is open stays readable, but a
+/// later segment that is missing or unreadable ends the catch-up with an error.
 import A2Backlog
 import A2Base
 import A2PeerWire

@@ -1,12 +1,12 @@
-/// Appends batches to the write-ahead log: one write each, and no allocation in the steady state.
+/// Appends batches to the write-ahead log: one write for each batch up to 4 MB, and no allocation in the steady state.
 ///
 /// The next segment is preallocated, so that a full disk is detected while a whole segment is still free. Switching to
 /// it syncs the old one first, and makes the new one's header and name durable before any batch is written. Only the
 /// last segment can therefore hold unsynced data.
 ///
-/// A failed write or sync is final. The writer then rejects everything, and its owner ends the process: the page cache
-/// may differ from the disk, and the process cannot find out. A file that cannot be opened, for lack of a descriptor, is
-/// no such failure: it delays the next segment, as a full disk does.
+/// A failed write or sync is final. The writer then rejects everything, and the caller ends the process: the page cache
+/// may differ from the disk, and the process cannot find out. A file that cannot be opened, for lack of a descriptor,
+/// is no such failure: it delays the next segment, as a full disk does.
 import A2Base
 
 public enum NextSegment: Equatable, Sendable {
@@ -43,7 +43,7 @@ public struct LogWriter: ~Copyable {
         var length: Int
     }
 
-    /// The owner of the writer may substitute another `Disk` that accesses the same files.
+    /// The caller may substitute another `Disk` that accesses the same files.
     public var disk: any Disk
     let directory: String
     var segmentBytes: Int

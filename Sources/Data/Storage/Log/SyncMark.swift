@@ -4,9 +4,9 @@
 ///
 /// The segments alone cannot show that their last batches are damaged: that looks like a write which a crash has
 /// interrupted. The mark is written after each sync and before its acknowledgement, so it survives the process. It is
-/// not synced with each batch, because that would halve the rate of writes. It is never ahead of the disk, so an older,
-/// torn or missing mark is no damage. A copy of a running node may have a later mark than log, so a mark counts only in
-/// the file in which it was written, which `home` identifies.
+/// not synced with each batch, because that would halve the rate of writes. The mark is never ahead of the log on disk,
+/// so an older, torn or missing mark is no damage. In a copy of a running node's directory, the mark may be ahead of
+/// the copied log, so a mark counts only in the file in which it was written, which `home` identifies.
 import A2Base
 
 final class SyncMark {

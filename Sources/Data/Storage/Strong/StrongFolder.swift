@@ -2,7 +2,7 @@
 import A2Base
 import A2Consensus
 
-/// Where the record of an entry is.
+/// Where an entry is in the log: its segment, its batch's range in that file, and its log position.
 struct EntryPlace {
     var segment: UInt64
     var batch: Range<Int>
@@ -93,7 +93,8 @@ public struct StrongFolder {
         commitAll()
     }
 
-    /// Treats all entries as committed, because a voter records a commit only after the client has its reply.
+    /// Treats all entries as committed. A voter records a commit only after the client has its reply, so acknowledged
+    /// writes may lie beyond the recorded commit.
     public mutating func commitAll() { commit = lastIndex }
 
     init(

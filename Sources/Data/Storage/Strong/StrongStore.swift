@@ -327,7 +327,8 @@ public final class StrongStore {
         return try StrongFolder(paths, on: disk, mayChange: false, faults: faults)
     }
 
-    /// Sets the damaged folder aside and builds a new one from its readable parts. Returns a warning for the operator.
+    /// Builds the folder `paths.rebuilt` from the readable parts of the damaged one, which the caller then sets aside.
+    /// Returns a warning for the operator.
     private func rebuild(_ paths: StrongPaths, newVoter: VoterID) throws(StorageError) -> String {
         probe("a voter's damaged folder is rebuilt")
         let salvage = try FolderSalvage(paths, on: disk)

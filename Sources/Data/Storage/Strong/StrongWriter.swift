@@ -209,7 +209,8 @@ final class StrongWriter {
         }
     }
 
-    /// Records the end of the log, so that damage to its last batch is not taken for a torn write.
+    /// Syncs the log and records its end in the checkpoint, so that damage to its last batch is not taken for a torn
+    /// write.
     func close() throws(StorageError) {
         try sync()
         guard (writer?.endPosition ?? 0) != checkpoint.durable else { return }

@@ -7,7 +7,8 @@ import A2NodeState
 import A2Options
 import A2RESP
 
-/// These commands lack the flag `readOnly`, because the category @read would then grant them.
+/// The flags of A2.EXPORT and A2.VERSIONS. `readOnly` is left out, because the category @read would then grant these
+/// commands.
 private let flags: CommandFlags = [.admin, .loading, .walks]
 
 let a2Commands: [Command] = [

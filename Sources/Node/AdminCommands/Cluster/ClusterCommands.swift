@@ -1,4 +1,6 @@
-/// CLUSTER, which lets Redis Cluster clients spread their load over a region. Nodes reply MOVED only with `redirect`.
+/// CLUSTER, READONLY, READWRITE and ASKING, which let Redis Cluster clients spread their load over a region.
+///
+/// Nodes reply MOVED only with the option `redirect`.
 import A2Base
 import A2Commands
 import A2Keyspace

@@ -1,4 +1,4 @@
-/// A2.DIGEST: checks whether two nodes have the same data, and narrows a difference down to keys.
+/// A2.DIGEST: checksums of this node's data, with which a client compares nodes and finds the keys that differ.
 import A2Base
 import A2Commands
 import A2Keyspace

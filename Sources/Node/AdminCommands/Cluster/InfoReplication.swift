@@ -17,7 +17,8 @@ extension ClusterReport.Peer {
         return (parsed.host, parsed.port)
     }
 
-    /// The member is unreachable, so its unacknowledged writes must be retained until it returns or is expelled.
+    /// Whether this node does not hear the member, which is then neither alive nor stalled. The writes that the member
+    /// has not acknowledged must be retained until it returns or is expelled.
     var isSilent: Bool { isPresent && health != "alive" && !isStalled }
 }
 

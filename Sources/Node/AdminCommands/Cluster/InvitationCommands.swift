@@ -22,7 +22,8 @@ let invitationCommands: [Command] = [
 
 @Sendable
 private func invite(_ call: inout Invocation) throws(CommandError) {
-    // A member gets all keys and can edit all users.
+    // Require the right to edit users, because the invited machine becomes a member, which gets all keys and can edit
+    // all users.
     try call.requirePermission(for: "ACL", "SETUSER", "default")
     let arguments = call.arguments
     guard arguments[1].count <= 255, arguments[4].count <= 64 << 10 else {

@@ -1,4 +1,4 @@
-/// A2.MIGRATION, the commands behind `a2 migrate`. The handlers record a request, and `MigrationDriver` carries it out.
+/// A2.MIGRATION, the commands behind `a2 migrate`. The handlers record a request, and `MigrationDriver` runs its steps.
 import A2Base
 import A2Commands
 import A2Consensus

@@ -1,5 +1,6 @@
-/// Commands that inspect and control peers. A2.PEERS shows the replicator's latest report; the others send a request to
-/// the peer thread.
+/// Commands that inspect and control peers, and A2.DEBUG, which injects faults into this node.
+///
+/// A2.PEERS shows the replicator's latest report. The commands that control peers send a request to the peer thread.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -122,7 +123,7 @@ extension Invocation {
         return Int64(peer.node)
     }
 
-    /// The argument must name a current peer.
+    /// The id of the peer that the argument at `index` names. Throws unless that peer is a current member.
     func peer(_ index: Int) throws(CommandError) -> UInt8 {
         let number = try nodeNumber(index)
         guard let node = UInt8(exactly: number), hasPeer({ $0.node == node }) else { throw .noSuchPeer }
@@ -189,7 +190,8 @@ extension ReplyWriter {
 // MARK: Requests
 
 extension Invocation {
-    /// The server replies OK; see `PeerRequest.repliesWhenDone`.
+    /// Sends the request to the peer thread. The client gets its reply at once, or with `PeerRequest.repliesWhenDone`
+    /// when the request is done.
     fileprivate mutating func ask(_ request: PeerRequest) { effect = .host(.peers(request)) }
 }
 
@@ -212,7 +214,8 @@ private func expel(_ call: inout Invocation) throws(CommandError) {
     if number == Int64(call.node.id) {
         throw .fixed("ERR a node cannot expel itself: A2.LEAVE ends its own membership")
     }
-    // An expelled node keeps its quota shares until it is retired, so DEAD may be given later.
+    // An expelled node keeps its quota shares until it has a `retirement` in the roster. Until then DEAD accepts that
+    // node too, although it is no longer a peer.
     let holder =
         isDead ? call.node.quotas.roster.members.first { $0.owner.node == number && $0.retirement == nil } : nil
     if holder?.isReachable == true { throw .fixed("ERR this node has links with that one: it is not dead") }

@@ -1,4 +1,4 @@
-/// The commands with which the tools manage a whole cluster through one node: its records, and the files of its history.
+/// A2.RECORDS, for the operators' decisions on the whole cluster, and A2.FILES, for the files of this node's history.
 import A2Base
 import A2Commands
 import A2Keyspace

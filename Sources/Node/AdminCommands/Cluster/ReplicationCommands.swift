@@ -1,5 +1,5 @@
 /// Redis' own replication, in both directions: REPLICAOF follows a Redis server, and SYNC and PSYNC serve a replica.
-/// The handlers only record the request; the module Migration has the threads that carry it out.
+/// The handlers only record the request; the threads of the module Migration transfer the data.
 import A2Backlog
 import A2Base
 import A2Commands

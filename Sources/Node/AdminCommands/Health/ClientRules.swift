@@ -1,4 +1,4 @@
-/// The findings about what clients get: refusals, errors and delays.
+/// The findings about clients: their connections, TLS, errors and delays, and their hot, big or flushed keys.
 import A2Base
 import A2Commands
 import A2Health

@@ -87,7 +87,7 @@ struct HealthFacts {
         return figures.merging(node.quarantine.figures) { own, _ in own }
     }
 
-    /// Applies the rules.
+    /// Checks all rules, updates the history of findings, and returns this node's health report.
     func judge() -> NodeHealth {
         // A process that the cluster has excluded reports only writes-refused. It also lacks peers and quorums, but the
         // advice for those findings would do harm.
@@ -104,7 +104,7 @@ struct HealthFacts {
     }
 }
 
-/// One case of a rule's condition.
+/// One instance of the problem that a rule detects, such as one peer that lags. The rule makes a `Finding` of it.
 struct Observation {
     let evidence: String
     var subject = ""

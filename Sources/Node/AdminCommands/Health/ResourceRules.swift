@@ -1,4 +1,4 @@
-/// The findings about one node's own state: its readiness, memory and disk.
+/// The findings about a node's readiness, CPU, memory, tier, disk and quotas, and about a Redis server that it follows.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -278,8 +278,8 @@ extension HealthFacts {
 
     private var usedBytes: Int { node.memory.usedAndPeakBytes().used }
 
-    /// Above 90% of the limit. A tier normally keeps the memory at 90%, so with a tier this holds only once nothing
-    /// more can be spilled. The last values to spill may be strong keys.
+    /// Whether memory is above 90% of the limit. A tier normally keeps the memory at 90%, so with a tier the threshold
+    /// is 95%, and counts only once nothing more can be spilled.
     fileprivate var isNearMemoryLimit: Bool {
         node.memory.hasTier
             ? !node.memory.canSpill && node.memory.isAbove(.writer) : usedBytes > memoryLimitBytes / 10 * 9

@@ -1,4 +1,4 @@
-/// Derives from a row the Redis names of its flags, and its key specs as COMMAND INFO reports them.
+/// Writes the replies of COMMAND INFO and COMMAND DOCS for a command's row: its flags, key specs and arguments.
 import A2Base
 import A2Commands
 import A2NodeState
@@ -87,7 +87,7 @@ extension KeySpec {
             describe(["lastkey": last, "keystep": step, "limit": 2], into: &reply)
         case .range, .word:
             describe("type", "range", into: &reply)
-            // Redis counts from the first key.
+            // In Redis, a "lastkey" that is not negative is relative to the first key.
             let isRange = if case .range = search { true } else { false }
             let last = !isRange ? 0 : last < 0 ? last : last - first
             describe(["lastkey": last, "keystep": step, "limit": 0], into: &reply)

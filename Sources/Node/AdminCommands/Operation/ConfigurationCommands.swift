@@ -1,4 +1,4 @@
-/// CONFIG: reads and changes the running node's settings through the option table.
+/// CONFIG and FT.CONFIG, which read and change the running node's settings through the option table.
 import A2Base
 import A2Commands
 import A2Keyspace

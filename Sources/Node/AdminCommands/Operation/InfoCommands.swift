@@ -26,7 +26,8 @@ enum InfoSection: String, CaseIterable {
     case modules, commandstats, errorstats
     case latencystats, cluster, keyspace
 
-    /// Included in INFO without arguments.
+    /// Whether INFO without arguments always includes the section. It adds `strong`, `placement` and `tier` if those
+    /// features are in use.
     var isDefault: Bool { ![.crdt, .quotas, .strong, .placement, .tier, .commandstats, .latencystats].contains(self) }
 
     var title: String {
@@ -70,7 +71,7 @@ private func info(_ call: inout Invocation) throws(CommandError) {
         })
 }
 
-/// One snapshot of the node's state, from which all sections are generated.
+/// Generates the sections of INFO, from readings taken at its creation and from the node's live counters.
 struct InfoReport {
     typealias Fields = [(String, String)]
 

@@ -1,4 +1,4 @@
-/// Commands for on-demand snapshots. The write-ahead log needs none: it is always on unless persistence is disabled.
+/// SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE, which start or report snapshots, and the INFO section "persistence".
 import A2Backlog
 import A2Base
 import A2Commands

@@ -1,4 +1,4 @@
-/// Server-level commands: time, role, shutdown, and MODULE. a2 loads no modules, but has two built in.
+/// TIME, ROLE, MONITOR, WAIT, WAITAOF, SHUTDOWN, LOLWUT and MODULE. a2 loads no modules, but has two built in.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -154,8 +154,9 @@ private func waitDurably(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Makes the client wait until `peers` peers have acknowledged all writes so far. Replies immediately if they
-    /// already have, or inside a transaction, which must not block.
+    /// Makes the client wait until `peers` peers have acknowledged all writes so far, and with `waitsForDisk` until the
+    /// local log has them on disk. Replies immediately if that is already so, or inside a transaction, which must not
+    /// block.
     fileprivate mutating func wait(
         _ kind: PeerAcknowledgements.Kind, peers: Int64, _ timeoutMilliseconds: Int64, waitsForDisk: Bool = false
     ) {

@@ -1,5 +1,7 @@
-/// SSCAN, HSCAN and ZSCAN. An element that is present from the first call to the last is returned exactly once, even if
-/// the table is resized meanwhile.
+/// SSCAN, HSCAN and ZSCAN.
+///
+/// An element that is present from the first call to the last is returned exactly once, even if the table is resized
+/// meanwhile. On spread data, a scan that reaches another process starts again, and so repeats elements.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -45,7 +47,7 @@ private func row(
 
 /// Smaller collections are returned in one call, like those that Redis encodes compactly.
 private let wholeCountMax = 128
-/// Bounds the buckets visited per requested element, since few elements may match.
+/// Bounds the buckets visited per requested element, since most buckets of a sparse table are empty.
 private let bucketsPerElementMax = 10
 
 private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandError) {

@@ -33,7 +33,8 @@ struct GeoPolygon {
         return GeoPoint(longitude: Self.degrees(x, y), latitude: Self.degrees((x * x + y * y).squareRoot(), z))
     }
 
-    /// The direction of a vector. The arc sine of the smaller component is the accurate one.
+    /// The angle of the vector (x, y) to the x axis. It is derived from the smaller component, because the arc sine is
+    /// inaccurate near 1.
     private static func degrees(_ x: Double, _ y: Double) -> Double {
         let length = (x * x + y * y).squareRoot()
         guard length > 0 else { return 0 }

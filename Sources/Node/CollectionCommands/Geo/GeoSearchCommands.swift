@@ -239,7 +239,7 @@ private struct GeoRequest {
         shape.unitMetres = try arguments.unitMetres(index + 2)
     }
 
-    /// Returns the number of vertices.
+    /// Parses the vertices of BYPOLYGON, sets the shape and its centre, and returns the number of vertices.
     private mutating func readPolygon(_ arguments: Arguments, _ index: Int) throws(CommandError) -> Int {
         guard let count = arguments[index].canonicalInteger else { throw .fixed("ERR invalid number of vertices") }
         guard count >= 3, count <= (arguments.count - index - 1) / 2 else {

@@ -1,5 +1,5 @@
-/// Single-field hash commands. Each field is a cell, like a string key: HSET, HINCRBY and HDEL merge by the same rules
-/// as SET, INCR and DEL.
+/// The hash commands that set, read, increment, delete and count fields. Each field is a cell, like a string key: HSET,
+/// HINCRBY and HDEL merge by the same rules as SET, INCR and DEL.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -81,7 +81,7 @@ let hashCommands: [Command] = [
         handler: incrementFloat),
 ]
 
-/// Returns the number of new fields.
+/// Stores the field-value pairs of HSET or HMSET, and returns the number of new fields.
 private func set(_ call: inout Invocation) throws(CommandError) -> Int {
     guard call.arguments.count % 2 == 0 else { throw .wrongArity(call.commandName) }
     let pairs = 1..<call.arguments.count / 2

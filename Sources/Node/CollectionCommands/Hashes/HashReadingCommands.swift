@@ -1,4 +1,4 @@
-/// Commands that read many fields of a hash.
+/// Commands that read all fields of a hash, or random ones.
 import A2Base
 import A2CRDT
 import A2Commands

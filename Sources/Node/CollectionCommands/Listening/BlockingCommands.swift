@@ -1,4 +1,4 @@
-/// Blocking pops. The same handler runs when the command arrives and whenever a key of the blocked client changes.
+/// Blocking pops and moves. A handler runs when its command arrives and whenever a key of the blocked client changes.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -121,7 +121,9 @@ extension Invocation {
         return Int64((seconds * 1000).rounded(.up))
     }
 
-    /// Finds the first key with elements that this node may take in its turn, and returns their indexes from `end`.
+    /// Finds the first key with elements that this node may take in its turn. Returns its collection and the indexes of
+    /// up to `wanted` such elements, the one nearest to `end` first. Nil if there are none, or if the blocked client no
+    /// longer waits.
     fileprivate func claimElements(
         _ wanted: Int, of keys: Range<Int>, _ type: ValueType, _ end: ListEnd
     ) throws(CommandError) -> (CollectionHandle, [Int])? {

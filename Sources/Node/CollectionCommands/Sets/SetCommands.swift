@@ -1,6 +1,6 @@
-/// Single-member set commands.
+/// The set commands that add, remove, move, test, count and list members.
 ///
-/// Each member is a cell: adding it is a SET of that cell and removing it a DEL, and they merge by the same rules.
+/// Each member is a cell. Adding it is a SET of that cell and removing it a DEL, which merge as for a string key.
 import A2Base
 import A2CRDT
 import A2Commands

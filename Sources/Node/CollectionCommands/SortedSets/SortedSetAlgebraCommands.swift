@@ -225,7 +225,7 @@ private struct SetRequest {
 }
 
 extension CollectionHandle {
-    /// Nil if it is not a member.
+    /// The score of `name`, which is 1 in a plain set. Nil if `name` is not a member.
     fileprivate func memberScore(_ name: ByteView) -> Double? {
         type == .set ? (element(name).exists ? 1 : nil) : score(of: name)
     }

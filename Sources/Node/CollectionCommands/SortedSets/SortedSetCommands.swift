@@ -1,4 +1,4 @@
-/// Single-member sorted set commands.
+/// The sorted set commands that add, increment, remove and count members, and look up their scores and ranks.
 ///
 /// Each member is a cell whose value is its score. ZADD is a SET of that cell and ZINCRBY an increment, and they merge
 /// by the same rules. GT and LT also compare with concurrent scores: see `ScoreMark`.
@@ -82,7 +82,7 @@ struct ScoreOptions {
     var countsChanges = false
     var adds = false
 
-    /// Whether this score replaces the current one.
+    /// Whether NX, XX, GT and LT allow `score` to be written. `present` is nil if the member is missing.
     func admits(_ score: Double, over present: Double?) -> Bool {
         guard let present else { return condition != .isThere }
         if condition == .isNew { return false }

@@ -52,7 +52,7 @@ private func pop(_ name: StaticString, _ summary: StaticString, _ end: ListEnd) 
         }
         let places = members.places(end, wanted ?? 1)
         try call.requireMemory(toRemove: places.count, from: members)
-        // One member is a flat pair in either protocol.
+        // Without a count, the reply is a flat pair in either protocol.
         if wanted == nil { call.reply.array(2) } else { call.reply.beginMembers(places.count, withScores: true) }
         members.visit(places, reversed: end == .right) { member in
             if wanted == nil {

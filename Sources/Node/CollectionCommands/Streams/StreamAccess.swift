@@ -1,4 +1,4 @@
-/// Helpers shared by the stream commands: parsing ids, replying with entries, and building rows.
+/// Helpers shared by the stream commands: building rows, parsing ids, requesting memory, and replying with entries.
 import A2Base
 import A2CRDT
 import A2Commands

@@ -1,4 +1,4 @@
-/// Adding entries to a stream, reading ranges of them, and removing them.
+/// The stream commands that add, count, read and remove entries, and XSETID.
 import A2Base
 import A2CRDT
 import A2Commands

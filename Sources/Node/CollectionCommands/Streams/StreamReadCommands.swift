@@ -125,7 +125,7 @@ private struct StreamsReply {
         reply.bulk(key)
     }
 
-    /// If no stream had entries, blocks the client or replies null.
+    /// Completes the reply. If no stream had entries, blocks the client or replies null; a rerun then does neither.
     func end(_ call: inout Invocation, _ request: ReadRequest, running command: () -> Transaction? = { nil }) {
         if let length { call.reply.endDeferred(length, count: count) }
         if count > 0 || call.serving != nil { return }
@@ -214,7 +214,8 @@ private func readAsGroup(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Returns whether any entry was delivered to the consumer.
+    /// Delivers the group's new entries to the consumer, and with CLAIM the longest idle pending entries before them.
+    /// Returns whether any entry was delivered.
     fileprivate func handOut(
         from group: GroupHandle, fresh: StreamClaim, request: ReadRequest, turns: Turns?, streams: inout StreamsReply
     ) -> Bool {

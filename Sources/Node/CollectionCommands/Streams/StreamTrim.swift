@@ -127,7 +127,7 @@ struct StreamTrim {
         return (isApproximate && count > 0 ? wholeNodes(count, of: stream, node) : count, ids)
     }
 
-    /// Returns how many entries it has removed.
+    /// Trims the stream, and returns the number of entries removed.
     func apply(to stream: StreamHandle, _ node: Node) -> Int {
         let (excess, allIDs) = self.excess(of: stream, node)
         var ids = allIDs

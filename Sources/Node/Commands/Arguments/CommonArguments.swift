@@ -8,7 +8,7 @@ import A2RESP
 import Synchronization
 
 extension Arguments {
-    /// Refuses a pattern that cannot be matched in linear time.
+    /// Returns the glob pattern at `index`. Throws if the pattern cannot be matched in linear time.
     public func pattern(_ index: Int) throws(CommandError) -> ByteView {
         guard GlobPattern(self[index]).isTooComplex else { return self[index] }
         throw .built("ERR the pattern has more than \(GlobPattern.innerSegmentElementsMax) characters between two '*'")

@@ -36,7 +36,8 @@ extension Invocation {
                 timeoutMilliseconds: timeoutMilliseconds, destination: destination))
     }
 
-    /// Whether the partition of the key at an argument index is locked.
+    /// Whether the handler may access the key at an argument index. False only in a rerun for a blocked client that has
+    /// not locked the key's partition.
     public func mayLook(at index: Int) -> Bool {
         serving?.pointee.held.contains(partitions.index(of: arguments[index])) ?? true
     }

@@ -18,7 +18,8 @@ public enum Effect {
     indirect case host(HostRequest)
     /// The server requests made by a transaction's commands, in order.
     case hostList([OrderedRequest])
-    /// Nothing was executed. A script or copy is slow or needs a reserved partition, so the script thread must run it.
+    /// Nothing was executed. A script, or a command that copies many elements, is slow or needs a reserved partition,
+    /// so the script thread must run it.
     indirect case handOver(PartitionSet)
     /// Block the client on keys.
     case block(Waiter)

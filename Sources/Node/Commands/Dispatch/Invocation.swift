@@ -198,7 +198,7 @@ public struct Invocation: ~Copyable {
 }
 
 extension CommandError {
-    /// A subcommand called with more arguments than any of its forms has.
+    /// The error for a subcommand whose arguments match none of its forms.
     public static func badSubcommand(_ call: borrowing Invocation) -> CommandError {
         let name = (call.command.pointee.parent ?? call.command.pointee.name).description
         return .bytes(

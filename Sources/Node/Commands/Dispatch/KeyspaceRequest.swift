@@ -28,7 +28,8 @@ extension Invocation {
 }
 
 extension Transaction {
-    /// Sets fields of the catalog. Like `removeCatalogFields`, it has to run in the users' database.
+    /// The command that sets fields of the catalog. Like that of `removeCatalogFields`, it has to run in
+    /// `StoredUsers.database`.
     public static func setCatalogFields(_ fields: [(name: [UInt8], value: [UInt8])]) -> Transaction {
         Transaction(words: [Array("HSET".utf8), KeyspaceCatalog.key.array] + fields.flatMap { [$0.name, $0.value] })
     }

@@ -19,7 +19,8 @@ extension Invocation {
     /// A command with fewer arguments than this needs no memory grant for them.
     @inline(__always) public static var ungrantedArgumentsMax: Int { 8192 }
 
-    /// How much this command may grow the data. Its arguments are already counted as client memory.
+    /// How much this command may grow the data. The size of its arguments is added to the limit, because they are
+    /// already counted as client memory.
     public var valueBytesMax: Int { min(RequestMemory(node).valueBytesMax, .max / 8) + arguments.totalBytes }
 
     /// Raises the command's grant to `bytes`.
@@ -134,7 +135,7 @@ extension Invocation {
         return (try? requireGrant(bytes: count * entryBytes)) == nil ? ungrantedCount : count
     }
 
-    /// A size-limited list for the parts of a collection that will be stored.
+    /// An empty list, limited to `valueBytesMax`, for the parts of a collection that the command will write.
     public func boundedList() -> NameList { NameList(bytesMax: valueBytesMax, overheadBytes: 32) }
 }
 

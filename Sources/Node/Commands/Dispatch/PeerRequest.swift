@@ -30,8 +30,8 @@ public enum PeerRequest: Sendable, Equatable {
     /// The process is exiting: inform the peers that the shutdown is deliberate.
     case goodbye
 
-    /// These requests change the member table. The change must be visible to the client's next command, and survive a
-    /// crash.
+    /// Whether the client's reply waits until the request is done. Such a request changes the member table, and the
+    /// change must be visible to the client's next command, and survive a crash.
     public var repliesWhenDone: Bool {
         switch self {
         case .leave, .expel, .retire, .admit, .raiseFormatLevel: true

@@ -1,4 +1,4 @@
-/// Replies that send values directly from their reference-counted blocks.
+/// Discards or takes back replies, and releases the reference-counted blocks of the values that they were to send.
 import A2Keyspace
 import A2RESP
 

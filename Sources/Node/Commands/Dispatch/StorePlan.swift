@@ -8,7 +8,7 @@ import A2RESP
 public struct StorePlan {
     /// The argument indexes of the source keys.
     public private(set) var sources: [Int] = []
-    /// Nil if the result cannot be prepared.
+    /// The key that the command writes. Nil if the result cannot be prepared.
     public private(set) var destination: KeyHandle?
     /// The result is an unchanged copy of the source.
     public private(set) var isCopy = false

@@ -32,7 +32,8 @@ public final class KeyFeed {
     /// the walk.
     public let changes: ChangeFeed
     public private(set) var walkedCount = 0
-    /// The pairs that remain to be walked, in reverse order: the walk is currently in the last one.
+    /// The databases that remain to be walked in each partition, in reverse order: the walk is currently in the last
+    /// one.
     private var unwalked: [(partition: Int, database: Int)]
     /// The scan position in the current database; nil once the scan has ended and only the `deferred` keys remain.
     private var position: UInt64? = 0

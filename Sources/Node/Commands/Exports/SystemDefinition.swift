@@ -1,13 +1,14 @@
 /// The definitions that a cluster stores beside its keys: how each is listed and recreated, and which exports carry it.
 ///
-/// All of them are in the partition that every node holds. Two servers have the same records if their entries are equal.
+/// All of them are in the partition that every node holds. Two servers have the same definitions if their entries are
+/// equal.
 import A2Base
 import A2CRDT
 import A2Consensus
 import A2Keyspace
 import A2NodeState
 
-/// In the order in which they are recreated.
+/// The kinds of definitions, in the order in which they are recreated.
 public enum SystemDefinition: CaseIterable, Sendable {
     case keyspaces, scripts, libraries, indexes, aliases, dictionaries, users, settings
 
@@ -28,7 +29,8 @@ public enum SystemDefinition: CaseIterable, Sendable {
 
     public struct Entry: Equatable, Sendable {
         public let name: [UInt8]
-        /// The command that defines it, and fails or does nothing if the name is taken.
+        /// The command that defines the entry. If the name is taken, it fails or does nothing, except that it
+        /// overwrites a user or a setting.
         public let creation: [[UInt8]]
 
         fileprivate init(_ name: [UInt8], _ command: String, _ arguments: [[UInt8]]) {
@@ -37,7 +39,7 @@ public enum SystemDefinition: CaseIterable, Sendable {
         }
     }
 
-    /// How a server's former entries give way to the present ones.
+    /// How an export removes or overwrites the entries that the target server already has.
     public enum Replacement: Sendable {
         /// The named command removes all entries. The creating command accepts REPLACE before its last argument.
         case flush(String)
@@ -45,7 +47,7 @@ public enum SystemDefinition: CaseIterable, Sendable {
         case removal(String)
         /// The named command removes one entry, given the same arguments as the creating command.
         case inverse(String)
-        /// The creation overwrites, or the name follows from the contents.
+        /// No command removes entries. The creating command overwrites an entry, or the name follows from the contents.
         case none
     }
 

@@ -49,7 +49,7 @@ extension StoredValue {
     }
 }
 
-/// The values that a plan asks of each document.
+/// Describes which values a query plan reads from each document, and in which form.
 final class RowReading {
     fileprivate let keyType: Schema.KeyType
     fileprivate let identifiers: [[UInt8]]

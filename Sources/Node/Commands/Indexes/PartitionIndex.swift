@@ -72,7 +72,8 @@ final class PartitionIndex: DerivedIndex {
         queriedMilliseconds > visit.nowMilliseconds - Self.recentMilliseconds
     }
 
-    /// Reads `keysMin` dirty keys, and continues while steps are left. Returns whether the parts are up to date.
+    /// Indexes dirty keys while steps are left; the first `keysMin` keys cost no steps. Returns whether the parts are
+    /// up to date.
     @inline(__always)
     func refresh(_ visit: PartitionVisit, keysMin: Int = 0, stepsLeft: inout Int, on node: Node) -> Bool {
         if earliestDeadlineMilliseconds <= visit.nowMilliseconds {

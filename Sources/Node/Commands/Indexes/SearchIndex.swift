@@ -83,7 +83,7 @@ extension Session {
     }
 }
 
-/// Turns an error of the module Search into a reply.
+/// Runs `body`, and converts its `SearchError` to a `CommandError`.
 func searching<Result>(_ body: () throws(SearchError) -> Result) throws(CommandError) -> Result {
     do { return try body() } catch { throw .built(error.text) }
 }

@@ -18,7 +18,7 @@ public final class LibraryLoader {
     public var memoryBytesMax: Int
     /// By `Library.id`.
     private var loaded: [Int: Loaded] = [:]
-    /// The functions that this thread has called in `generation`.
+    /// The functions that this thread has called since it adopted `generation`, by lowercase name.
     private var called: [String: CompiledCode] = [:]
     /// The last generation of the catalog that this thread has seen while it held `StoredCode.partition`.
     private var generation: UInt64 = 0
@@ -53,7 +53,7 @@ public final class LibraryLoader {
         for (id, library) in loaded where catalog.library(library.field)?.id != id { unload(id) }
     }
 
-    /// Loads the function's library if necessary. Nil if the caller has to `follow` the catalog first.
+    /// Looks up a function, and loads its library if necessary. Nil if the caller has to `follow` the catalog first.
     public func function(named name: ByteView) throws(CommandError) -> CompiledCode? {
         guard generation == node.scripts.generation else { return nil }
         let foldedName = LibraryFunction.fold(name)

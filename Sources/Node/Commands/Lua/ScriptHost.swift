@@ -19,7 +19,8 @@ open class ScriptHost {
     open func permits(_ call: a2_script_call) -> a2_script_permission { .denied }
     /// Polled during a long run. Returning false aborts the script.
     open func goesOn() -> Bool { true }
-    /// Whether the current command must stop, as opposed to a library reaching its own time limit.
+    /// Whether the current command has been interrupted. False if only the loading of a library has reached its own
+    /// time limit.
     open var isInterrupted: Bool { false }
     /// Interrupts the command so that the script thread runs it. False if this thread has to run it.
     open func handOver() -> Bool { false }

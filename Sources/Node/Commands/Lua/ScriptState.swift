@@ -39,7 +39,7 @@ public final class ScriptState {
         a2_script_set_memory_max(state, bytes)
     }
 
-    /// Called between scripts. Collects only if the heap is small enough to take microseconds.
+    /// Collects Lua's garbage between scripts, but only if the heap is so small that this takes microseconds.
     public func collectGarbage() { if memoryBytes < 1 << 20 { a2_script_collect(state) } }
 
     public func known(_ hash: ScriptHash, generation: UInt64) -> CompiledCode? {
@@ -70,7 +70,7 @@ public final class ScriptState {
         return code
     }
 
-    /// The reply is RESP-encoded for the client, and valid until the next run.
+    /// Runs a script or function. The reply is RESP-encoded for the client, and valid until the next run.
     public func run(
         _ code: CompiledCode, _ call: ScriptCall, _ arguments: Arguments, protocolVersion: UInt8, seed: UInt64
     ) -> (outcome: a2_script_outcome, reply: ByteView) {

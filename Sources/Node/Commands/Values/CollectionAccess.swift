@@ -119,5 +119,5 @@ extension Range<Int> {
     }
 }
 
-/// For the background work of a partition: see `CollectionHandle.strayEdits`.
+/// The edits of a JSON document that belong to no visible value, which a partition's background work removes.
 public func strayEdits(ofDocument document: CollectionHandle) -> [Int] { document.strayEdits }

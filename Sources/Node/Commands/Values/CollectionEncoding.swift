@@ -26,7 +26,7 @@ public struct EncodingThresholds: Sendable {
 }
 
 extension KeyHandle {
-    /// The value, if Redis would encode this string as an integer.
+    /// The string's numeric value if Redis would encode the string as an integer; otherwise nil.
     public func encodedInteger(isRaw: Bool) -> Int64? {
         switch peek() {
         case .integer(let number): number

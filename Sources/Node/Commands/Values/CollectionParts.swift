@@ -23,7 +23,8 @@ extension CollectionHandle {
         }
     }
 
-    /// Fills the collection from parts in `NameList` format. Fields with deadlines have three parts.
+    /// Fills the collection from parts in `NameList` format. In a hash with deadlines, every field has three parts:
+    /// name, value and deadline.
     func fill(with parts: ByteView, partsPerElement: Int) {
         var name = ByteView.empty
         var value = ByteView.empty

@@ -39,7 +39,8 @@ extension Invocation {
         return hash.withDigits { scripts.key.bytes(of: scripts.element($0).peek()) }
     }
 
-    /// Brings the catalog up to date, and returns its generation. The caller holds `StoredCode.partition`.
+    /// Updates the node's `LibraryCatalog` from the stored libraries, and returns its generation. The caller holds
+    /// `StoredCode.partition`.
     @discardableResult
     public func readLibraries() -> UInt64 {
         let generation = node.scripts.generation
@@ -47,7 +48,8 @@ extension Invocation {
         return generation
     }
 
-    /// Updates the catalog now, for later commands of the same transaction and for INFO.
+    /// Records that the stored scripts or libraries have changed. Updates the `LibraryCatalog` at once, for later
+    /// commands of the same transaction and for INFO.
     public func noteChangeOfCode(libraries: LibraryCatalog.Selection, examined: [Library] = []) {
         node.scripts.noteChange(of: libraries)
         updateCatalog(examined: examined, generation: node.scripts.generation)

@@ -50,7 +50,7 @@ public final class BulkList {
         append(encoded: array.dropFirst(end + 1), count: Int(length))
     }
 
-    /// Appends elements of any type.
+    /// Appends `count` elements of any type that are already encoded in RESP.
     public func append(encoded elements: ByteView, count: Int) {
         self.count += count
         let block = block(withRoomFor: elements.count)
@@ -81,7 +81,8 @@ public final class BulkList {
 }
 
 extension PartitionVisit {
-    /// Like `visitKeys`, but skips keys outside the user's ACL patterns.
+    /// Like `visitKeys`, but skips keys that are not `listable`: those outside the user's ACL patterns, and those that
+    /// a conversion hides.
     public func listKeys(
         _ database: Int, from position: UInt64, among listable: ListableKeys?, _ body: (WalkedKey) -> Void
     )

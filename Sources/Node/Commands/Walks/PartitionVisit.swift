@@ -35,7 +35,8 @@ public struct PartitionVisit {
         }
     }
 
-    /// Nil unless some values are cold, and the caller can wait for them without the lock.
+    /// The tier from which to fetch cold values ahead. Nil if no value is cold, and in a draft, which cannot release
+    /// the lock to wait for them.
     var storeForReadingAhead: ColdStore? {
         partition.pointee.coldBytes > 0 && !isInDraft ? partition.pointee.coldStore : nil
     }

@@ -23,7 +23,7 @@ public struct ScanCursor {
         self.position = position
     }
 
-    /// Nil if the number is past the last partition.
+    /// Decodes a cursor. Nil if the number is past the last partition.
     public init?(_ number: UInt64) {
         guard number < UInt64(Slots.partitionCount) << Self.positionBits else { return nil }
         partition = Int(number >> Self.positionBits)
@@ -125,7 +125,8 @@ extension ScanCursor {
     }
 }
 
-/// A SCAN cursor that has passed the CRDT keys. The keyspace takes the place of the partition, after the last one.
+/// A SCAN cursor that has passed the CRDT keys and is in a strong keyspace. Its high bits hold the partition count plus
+/// the keyspace's `tag`, where a `ScanCursor` has the partition.
 public struct KeyspaceCursor {
     public let tag: Int
     /// The cursor within the keyspace.

@@ -15,11 +15,11 @@ public enum Route {
     case run
     /// Append it to the client's open transaction.
     case queue
-    /// Ask again later. The client's later commands wait too.
+    /// Route the command again later. The client's later commands wait too.
     case wait(WaitReason)
     /// Append it to the client's batch for other nodes.
     indirect case forward(Destination)
-    /// Run it in each of these keyspaces, and then ask again.
+    /// Run the command in each of these strong keyspaces, and then route it again with their replies.
     case gather([Keyspace])
     case reject(CommandError)
     /// The client speaks HTTP to the RESP port, as a browser does in a cross-protocol attack.
@@ -70,7 +70,7 @@ public struct LoopConditions {
     public init() {}
 }
 
-/// One command under examination.
+/// The admission checks for one command.
 struct Admission {
     private let command: Command.Reference
     private let arguments: Arguments
@@ -80,8 +80,9 @@ struct Admission {
 
     static var notFromScript: CommandError { .fixed("ERR This Redis command is not allowed from script") }
 
-    /// `command` is the row of the subcommand, or nil for an unknown name. `isOutOfMemory` evicts keys if it can, and
-    /// `declaredRules` reads the flags of a script. Both need partition locks, and are called for clients only.
+    /// Decides the route of a command. `command` is its row, or that of its subcommand; nil for an unknown name.
+    /// `isOutOfMemory` evicts keys if it can, and `declaredRules` reads the flags of a script. Both need partition
+    /// locks, and are called for clients only.
     @inline(__always)
     static func route(
         _ command: Command.Reference?, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
@@ -286,7 +287,8 @@ struct Admission {
             return try routeToStrongKeys(.forward(destination), loop, isOutOfMemory)
         case .keyspaces(let all, then: let rest):
             let last = try route(to: rest, loop, routes, isOutOfMemory)
-            // A script on this node has to be killable without a quorum.
+            // Skip the keyspaces for a KILL, because a script on this node has to be killable without a quorum. Skip
+            // them also for a read that has no loop to wait on.
             if command.pointee.reach == .kill && node.scripts.isAnyLong || loop == nil && !flags.mayWrite {
                 return last
             }
@@ -321,8 +323,8 @@ struct Admission {
         guard flags.union(executed?.flags ?? []).mayWrite, !node.admitsPlainly(.write) else { return }
         var gate: WriteGate?
         switch destination {
-        // Also wait until the node has started: the Redis source is reachable before any member could reveal that this
-        // directory was rolled back.
+        // Also reject the write while the node is starting: the Redis source is reachable before any member could
+        // reveal that this directory was rolled back.
         case .source: gate = node[gate: .barred] ?? node[gate: .recovery] ?? node[gate: .starting]
         // No check is needed: the owner itself refuses keys that its keyspace has released.
         case .keyspace: return

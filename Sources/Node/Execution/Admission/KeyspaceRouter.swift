@@ -67,7 +67,7 @@ public struct KeyspaceRouter: ~Copyable {
         return isPlain ? nil : copy
     }
 
-    /// Whether an admitted command would write the hidden CRDT copy of a strong key.
+    /// Whether an admitted single-key command would write the hidden CRDT copy of a strong key.
     func writesHiddenKey(_ command: Command.Reference, _ arguments: Arguments, database: Int) -> Bool {
         scope == nil && admitsClients && command.pointee.hasSingleKey && command.pointee.flags.contains(.write)
             && hasKeyspace(arguments[command.pointee.firstKey], database)

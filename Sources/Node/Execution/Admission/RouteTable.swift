@@ -1,4 +1,4 @@
-/// One loop's homes of the partitions, and their changes.
+/// The node that one event loop uses as the home of each partition, and the handovers that change it.
 ///
 /// A client's DEL must see its earlier SET although the home has changed in between. So a *handover* holds new
 /// requests back until those under way have ended, reads the former home's version vectors, and waits until the next
@@ -228,6 +228,7 @@ public final class RouteTable {
 
     // MARK: Handovers
 
+    /// Asks the former home of each drained handover for its versions, and times out the handovers that are overdue.
     /// `isInUse` says whether a request for one of these partitions is still under way on the link.
     public func advanceHandovers(now: Int64, isInUse: (LinkEnd, PartitionSet) -> Bool) {
         for handover in handovers {

@@ -9,7 +9,8 @@ import A2NodeState
 import A2RESP
 
 public enum Destination {
-    /// The node that the client has asked. With spread data: the command needs only the partition that all nodes hold.
+    /// The node to which the client is connected. With spread data, the command needs at most the partition that all
+    /// nodes hold.
     case thisNode
     /// The home of this slot.
     case slot(Int)
@@ -42,7 +43,7 @@ public enum Destination {
 /// How a command over several keys is divided.
 public struct KeySplit {
     public let merge: SpreadRule.Merge
-    /// A key comes with this many arguments.
+    /// The number of arguments for each key, including the key itself.
     public let step: Int
     /// Nil if no key is strong.
     public let keyspaces: KeyspaceMap?

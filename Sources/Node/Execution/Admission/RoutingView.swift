@@ -101,10 +101,10 @@ public struct RoutingView: Equatable {
             uniqueKeysWithValues: holders.filter { $0.distance == 0 && $0.node != own }.map { ($0.node, $0.held) })
     }
 
-    /// For each partition the first planned holder that takes clients, else another of the region, else one of the
-    /// nearest region; 0 if there is none. A holder that is silent, behind or stalled, rejects writes or has a slow clock
-    /// comes after all others.
-    /// One that is behind is not chosen while the link to a better holder may be about to open.
+    /// Chooses the home of each partition among the linked holders that take clients; 0 if there is none. The nearest
+    /// holder comes first, then one with a confirmed copy, then the first in the plan. A holder that is silent, behind
+    /// or stalled, rejects writes or has a slow clock comes after all others. A holder that is behind is not chosen
+    /// while the link to a better holder may be about to open.
     func homes(isLinked: (UInt8) -> Bool) -> [UInt8] {
         guard isSpread else { return Array(repeating: own, count: Slots.partitionCount) }
         let reachable = holders.filter { $0.node == own || isLinked($0.node) }

@@ -15,7 +15,7 @@ public struct SpreadAdmission {
     private var flags: CommandFlags { command.pointee.flags }
     private var mayRedirect: Bool { !session.pointee.spread.seesWholeKeyspace }
 
-    /// Nil if the command runs here.
+    /// The route that forwards, redirects or rejects the command; nil if the command runs here.
     func route(to destination: Destination) -> Route? {
         // Even commands for this node's partitions join an open batch, so that the parts of a pipeline run in parallel.
         if session.pointee.openBatch != nil { return command.pointee.reach == .multi ? nil : .forward(destination) }
@@ -41,7 +41,7 @@ public struct SpreadAdmission {
         }
     }
 
-    /// Counts a rejection that the client is about to get.
+    /// Counts the rejection that the client is about to get, if it is MOVED or CLUSTERDOWN.
     static func count(_ error: CommandError, on node: Node) {
         let text = error.text
         if text.starts(with: "MOVED ".utf8) { node.cluster.routing.redirections.add(1, ordering: .relaxed) }

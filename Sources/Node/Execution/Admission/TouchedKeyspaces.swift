@@ -15,7 +15,7 @@ struct TouchedKeyspaces {
     private var managesNode = false
     private var refusal: CommandError?
 
-    /// Nil unless a key is strong, or the commands are refused.
+    /// The one keyspace in which the commands run, or a refusal. Nil if no key is strong and nothing is refused.
     var destination: Destination? {
         if let refusal { return .refused(refusal) }
         guard let named else { return nil }
@@ -106,7 +106,8 @@ struct TouchedKeyspaces {
         }
     }
 
-    /// The keyspace in which A2.SCAN begins. With REV that is just below the end key, if there is a keyspace.
+    /// The keyspace in which A2.SCAN runs: that of the start key. With REV, the keyspace of the end key without its
+    /// last byte takes precedence, if there is one.
     private static func scannedKeyspace(_ arguments: Arguments, database: Int, in map: KeyspaceMap) -> Keyspace? {
         let end = arguments[2]
         let isReversed = (3..<arguments.count).contains { arguments.isWord($0, "rev") }

@@ -1,5 +1,5 @@
-/// A client on a thread of the node itself, which reads and writes without admission, a socket or an event loop. It
-/// carries out Redis' replication protocol in both directions.
+/// A client on a thread of the node itself, which reads and writes without admission, a socket or an event loop.
+/// Migrations, conversions and the thread that serves a Redis replica use it.
 ///
 /// The client's writes are ordinary frames. Its clock is that of `ExecutionContext.replayPrimary` if it
 /// `replaysPrimary`.
@@ -49,7 +49,7 @@ public final class DirectClient<Locking: PartitionLocking> {
     /// Lets the frame of the current `visit` have the writes of several keys.
     public func openDraft() { executor.context.pointee.drafts = true }
 
-    /// Loads the stored users and the followed Redis server. Call before any other thread runs.
+    /// Loads the stored users, the other definitions and the followed Redis server. Call before any other thread runs.
     public func loadSystemDatabases() { executor.loadUsers() }
 
     // MARK: Transactions

@@ -27,7 +27,8 @@ struct DraftGrowth {
         !flags.isDisjoint(with: [.denyOutOfMemory, .copiesElements]) || flags.contains([.pubsub, .mayReplicate])
     }
 
-    /// Runs a command, unless the earlier ones have already taken too much memory.
+    /// Runs a command and adds the memory that it takes to the total. Throws instead if the earlier commands have taken
+    /// too much memory, or if the log has no room.
     mutating func measure(_ call: inout Invocation, in named: PartitionSet, _ run: (inout Invocation) -> Void)
         throws(CommandError)
     {

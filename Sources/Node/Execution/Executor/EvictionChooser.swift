@@ -24,7 +24,7 @@ public struct EvictionChooser {
         pauseRoundsLeft = pauseRounds
     }
 
-    /// Nil if there is nothing to evict.
+    /// Samples the partitions and returns the best key to evict; nil if there is none.
     public mutating func choose(
         on node: Node, locking: some PartitionLocking, skipping reserved: PartitionSet = PartitionSet(),
         _ context: UnsafeMutablePointer<ExecutionContext>

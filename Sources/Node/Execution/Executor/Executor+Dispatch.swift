@@ -7,7 +7,7 @@ import A2RESP
 import Synchronization
 
 extension Executor {
-    /// `command` is the row of the subcommand, or nil for an unknown name.
+    /// Asks `Admission` for the route. `command` is the call's row, or that of its subcommand; nil for an unknown name.
     @inline(__always)
     public mutating func route(
         _ command: Command.Reference?, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
@@ -22,8 +22,8 @@ extension Executor {
             isOutOfMemory: { isOutOfMemory() }, declaredRules: { declaredRules(of: $0, $1) })
     }
 
-    /// Routes and runs a client's command where it cannot wait. Returns the effect that the caller must still carry
-    /// out.
+    /// Routes and runs a client's command outside an event loop, where the command can neither wait nor be forwarded.
+    /// Returns the effect that the caller must still handle.
     public mutating func dispatch(
         _ found: Command.Reference?, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>

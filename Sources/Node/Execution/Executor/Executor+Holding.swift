@@ -96,7 +96,7 @@ extension Executor {
         return holdsAll
     }
 
-    /// Copying this many elements takes about 20 ms.
+    /// The most elements that a command may copy on an event loop. Copying them takes about 20 ms.
     private static var copiedElementsMax: Int { 16_384 }
 
     /// Whether a command that `copiesElements` would stall this loop's other clients. Its partitions must be locked.

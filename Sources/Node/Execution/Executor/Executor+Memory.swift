@@ -1,7 +1,7 @@
-/// maxmemory: client writes are limited, and upkeep evicts for the frames of peers.
+/// Enforces maxmemory: a client's write makes room or is rejected, and upkeep evicts to make room for peers' frames.
 ///
-/// A tier is filled first. Then expired keys are removed, under every policy. An eviction is an ordinary delete with
-/// its own frame.
+/// Values are first spilled to the tier, if there is one. Then expired keys are removed, under every policy. An
+/// eviction is an ordinary delete with its own frame.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -189,7 +189,7 @@ extension Executor {
         return (buckets, removeSelected(index))
     }
 
-    /// Returns the bytes freed, or nil if there is nothing to evict.
+    /// Evicts one key. Returns the bytes freed, or nil if there is nothing to evict.
     private mutating func evictOne() -> Int? {
         guard let best = evictions.choose(on: node, locking: locking, skipping: reserved, context) else { return nil }
         locking.acquire(best.partition)

@@ -1,4 +1,4 @@
-/// The replication steps that lock a partition: fences and cuts, and applying peers' frames.
+/// The steps that lock a partition to apply fences, cuts and peers' frames, or to write receipts and repairs.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -192,7 +192,8 @@ extension Executor {
         }
     }
 
-    /// More than there are types, so that a dropped key is deleted in one step.
+    /// The most keys that one slice of a repair rewrites. The limit exceeds the number of types, so that a dropped key
+    /// is deleted in one slice.
     private static var repairedKeysPerSliceMax: Int { 64 }
 
     /// Removes the expired parts of collections, the groups that a peer has removed, and the types that an expired

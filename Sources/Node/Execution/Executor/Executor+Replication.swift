@@ -1,4 +1,4 @@
-/// Replication's operations on partitions. Each call locks a partition, does one thing, and releases it.
+/// Replication's operations on partitions: reading versions and cuts, and exporting, joining and discarding states.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -103,7 +103,8 @@ extension Executor {
     }
 
     private static var briefJoinBytesMax: Int { 1 << 20 }
-    /// Joining this many cells takes about a millisecond.
+    /// The most cells that a join may have left to merge without reserving its partition. They take about a
+    /// millisecond.
     private static var briefJoinCellsMax: Int { 2048 }
     static var sliceCellsMax: Int { 256 }
 

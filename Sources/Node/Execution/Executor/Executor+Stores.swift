@@ -12,7 +12,7 @@ import A2NodeState
 
 extension Executor {
     /// Runs a large COPY, RENAME or STORE in slices. `announce` is called once `ScriptStore.copiedKeys` names the
-    /// sources. `run` dispatches the command itself.
+    /// sources. `run` runs the command normally, with the prepared result if there is one.
     public mutating func runInParts(
         _ command: Command.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
         announce: () -> Void, run: (inout Self) -> Void
@@ -51,7 +51,7 @@ extension Executor {
         node.scripts.copiedKeys.withLock { $0 = [] }
     }
 
-    /// Runs `body` with the key's partition locked. A key of the private partition needs no lock.
+    /// Runs `body` with the key's partition locked. A key of a `PrivatePartition` needs no lock.
     private func lend<Result>(_ key: KeyHandle, _ body: () -> Result) -> Result {
         let index = Slots.partition(of: key.name)
         return key.isIn(partitions[index]) ? slice(of: index, body) : body()

@@ -62,8 +62,8 @@ extension Executor {
     }
 
     /// Runs a command inside a transaction or script, which holds its keys' partitions and the draft. A scan of all
-    /// partitions runs to completion. Returns the command's request to the server, if it makes one.
-    /// `scriptTicksAtStart` is nil unless a script calls the command.
+    /// partitions runs to completion, unless it is a read in a script that is interrupted. Returns the command's
+    /// request to the server, if it makes one. `scriptTicksAtStart` is nil unless a script calls the command.
     mutating func call(
         _ command: Command.Reference, _ arguments: Arguments, reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>, scriptTicksAtStart: UInt64? = nil

@@ -25,7 +25,8 @@ extension Executor {
     }
 
     #if DEBUG
-        /// Runs `body`, which drafts in the locked partitions. Every tenth run is rolled back and repeated as a test.
+        /// Runs `body`, which drafts in the locked partitions. With `rehearsesRollback`, every tenth run is rolled back
+        /// and repeated as a test.
         mutating func rehearse(
             _ session: UnsafeMutablePointer<Session>, _ reply: UnsafeMutablePointer<ReplyWriter>,
             _ body: (inout Self) -> Void

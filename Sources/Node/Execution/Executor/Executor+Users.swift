@@ -4,7 +4,8 @@ import A2Keyspace
 import A2NodeState
 
 extension Executor {
-    /// Loads the stored users and the followed Redis server. Call after recovery, before the first client.
+    /// Loads the stored users, the other definitions and the followed Redis server. Call after recovery, before the
+    /// first client.
     public func loadUsers() {
         locking.acquire(StoredUsers.partition)
         readUsers()

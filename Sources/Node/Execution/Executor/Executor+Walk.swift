@@ -1,4 +1,4 @@
-/// Commands that scan every partition. They run in slices, and other clients are served between two slices.
+/// Commands that scan every partition, and a partition's background work. Both run in slices between other commands.
 import A2Base
 import A2Commands
 import A2Keyspace

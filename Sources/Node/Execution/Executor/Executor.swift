@@ -45,11 +45,12 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     let scratch: ScratchClient
     /// Blocked clients that the current draft has served.
     public var served: [(waiter: Waiter, reply: [UInt8])] = []
-    /// The current command's client, if it tracks keys.
+    /// The current command's client, if it tracks keys. With NOLOOP, it gets no invalidation for its own writes.
     var writer: UInt64?
     /// Tracking clients have not yet been notified of a flush.
     var hasFlushed = false
-    /// Partitions that this executor must not lock: on a loop those of a long script, on the script thread all others.
+    /// Partitions that this executor must not lock. On a loop they are those that another thread has reserved, and on
+    /// the script thread those that it has not reserved.
     public internal(set) var reserved = PartitionSet()
     /// Set on the script thread; see `ParkedPartitions`.
     public var parksPartitions = false
@@ -158,7 +159,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             : partitions.holding(command.pointee.partitions(of: arguments))
     }
 
-    /// Writes the frames of all held partitions that were written, ends the draft, and releases the partitions.
+    /// Serves the clients blocked on keys that the draft has changed, writes a frame for each written partition, ends
+    /// the draft, notifies the listeners, and releases the held partitions.
     mutating func commitHeld() {
         let serves = context.pointee.drafts
         if serves { serveWaiters() }
@@ -217,7 +219,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     @inline(__always)
     public mutating func startTiming() { ticksAtStart = locking.ticks() }
 
-    /// Runs the handler, counts it, and turns what it throws into the error reply.
+    /// Claims the call's cells, runs its handler, counts it, and turns what the handler throws into the error reply.
     @inline(__always)
     mutating func invoke(_ call: inout Invocation) {
         let outer = Activity.beginCommand(row: call.command.pointee.index)

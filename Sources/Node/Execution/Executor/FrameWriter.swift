@@ -20,7 +20,7 @@ struct FrameWriter: ~Copyable {
     private var header = ByteBuffer(capacity: 256)
     /// The frames of a group: one entry of the backlog, so that the log has all of them or none.
     private var group = ByteBuffer(capacity: 256)
-    /// The group needs more than one entry.
+    /// The group needs more than one entry of the backlog.
     private var isLargeGroup = false
 
     private let recordBytesMax: Int

@@ -104,7 +104,8 @@ extension Executor {
 
     // MARK: command observers
 
-    /// `invoke` for the slow path, which also notifies listeners.
+    /// `invoke` for the slow path. It first requests the memory of a command that `copiesElements`. Afterwards it emits
+    /// the events "new" and "keymiss", and records the keys that a tracking client has read.
     @inline(__always)
     mutating func invokeObserved(_ call: inout Invocation) {
         if call.command.pointee.flags.contains(.copiesElements) {

@@ -35,7 +35,8 @@ extension Executor {
         commitHeld()
     }
 
-    /// Pushes back an element that was popped for a disconnected client. Returns false if that must wait.
+    /// Puts back the elements that were popped for a disconnected client. Returns false, and does nothing, if their
+    /// partition is reserved.
     public mutating func giveBack(_ waiter: Waiter) -> Bool {
         let command = Transaction(words: waiter.restitution)
         if command.partitions.intersects(reserved) { return false }

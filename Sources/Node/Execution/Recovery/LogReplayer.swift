@@ -11,7 +11,8 @@ import A2NodeState
 import A2Options
 import A2PeerWire
 
-/// Why replay failed: the log is corrupt in a way that checksums do not detect, or belongs to another node.
+/// Why replay failed: the log is corrupt in a way that checksums do not detect, has a format that this build does not
+/// read, or belongs to another node.
 public enum ReplayFailure: Error, Equatable, CustomStringConvertible {
     case unknownKind(Int)
     case malformed(String)

@@ -209,7 +209,7 @@ private struct SiftedState {
     /// include.
     let covered: VersionVector
     private(set) var shown: VersionVector
-    /// The wanted cells, as `Partition.adopt(keyStates:)` takes them.
+    /// The wanted cells, in the encoding that `KeyStates` reads.
     let keyStates: [UInt8]
 
     init(_ state: ByteView, wants: (_ lastWrite: Stamp) -> Bool) throws(StateFailure) {

@@ -67,7 +67,7 @@ extension Executor {
         if (try? lua.compile(script, generation: node.scripts.generation)) != nil { node.scripts.remember(script) }
     }
 
-    /// Nil if scripts are turned off.
+    /// This thread's Lua state and its host, which the first call opens. Nil if scripts are turned off.
     private mutating func openLua() -> (host: ScriptRun, lua: ScriptState)? {
         guard let memoryBytesMax = node.scripts.memoryBytesMax else { return nil }
         if scripts == nil {
@@ -93,7 +93,8 @@ extension Executor {
         if case .inKeyspace(let id, _) = longScripts { node.scripts.strong.withLock { $0[id] = nil } }
     }
 
-    /// A command that will be rerun is not counted, and an interrupted one reports the interruption as its error.
+    /// Replies with `failure`, if there is one, and counts the command. A command that will be rerun is not counted.
+    /// One that an interruption has failed is counted, but `runHolding` writes its error.
     private mutating func conclude(_ call: inout Invocation, _ failure: CommandError?) {
         switch interruption {
         case .missing, .takesLong, .redirected: return

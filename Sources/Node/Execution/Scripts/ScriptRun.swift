@@ -10,7 +10,7 @@ import Synchronization
 
 /// How a long-running script is handled.
 public enum LongScriptPolicy: Equatable {
-    /// A loop rolls it back and hands it to the script thread.
+    /// A loop rolls the script back and hands it to the script thread.
     case handOver
     /// The script runs until it ends, is killed or reaches `script-time-limit`.
     case runHere
@@ -79,7 +79,8 @@ final class ScriptRun: ScriptHost {
     private var ticksAtLoad: UInt64?
 
     private static var loadMicrosecondsMax: Int { 500_000 }
-    /// A library's code runs on every node, and must not fill their logs with one call.
+    /// The most bytes that one call of `redis.log` writes. A library's code runs on every node, and must not fill their
+    /// logs with one call.
     private static var loggedBytesMax: Int { 4096 }
 
     @inline(__always)
@@ -173,7 +174,8 @@ final class ScriptRun: ScriptHost {
 }
 
 extension Executor {
-    /// Runs one command. Returns false if the script must stop, for lack of a partition, time or memory.
+    /// Runs one command for a script. Returns false, and sets `interruption`, if the script must stop: it was killed,
+    /// lacks a partition, time or memory, or uses a key of another keyspace or slot.
     fileprivate mutating func callFromScript(
         _ arguments: Arguments, _ caller: inout ScriptCaller, _ reply: UnsafeMutablePointer<ReplyWriter>
     ) -> Bool {

@@ -121,7 +121,8 @@ public struct DocumentEditor {
         }
     }
 
-    /// Removes the children of a container. Unlike a new empty container, it keeps what other regions add meanwhile.
+    /// Removes the children of a container. Children that other regions add concurrently survive, which they would not
+    /// if the container were replaced by an empty one.
     public mutating func clear(_ container: DocumentNode) throws(CommandError) {
         dropped.insert(container.name)
         droppedBytes += container.packed.bytes.count
@@ -135,7 +136,7 @@ public struct DocumentEditor {
         _ = try replace(node, with: value, salt: nil)
     }
 
-    /// Returns the name of the cell that holds the value.
+    /// Replaces the node's value. Returns the name of the cell that holds the new value.
     mutating func replace(_ node: DocumentNode, with value: ParsedValue, salt: UInt64?) throws(CommandError) -> [UInt8]
     {
         try requireDepth(node.depth + value.depth)
@@ -254,7 +255,8 @@ public struct DocumentEditor {
 
     // MARK: committing
 
-    /// Writes the collected changes. The document must have been opened for a change. Afterwards its nodes are invalid.
+    /// Writes the collected changes. Without peers, it also folds the edits into the root cell once they are large
+    /// relative to it. The document must have been opened for a change. Afterwards its nodes are invalid.
     public func commit(foldingWith grant: CommandGrant? = nil) {
         // Without peers no concurrent edit needs the names of nodes, so the edits can become part of the root.
         let weight = 2 * (root.cells.count * Self.cellBytes + writtenBytes + droppedBytes)

@@ -37,7 +37,7 @@ extension DocumentNode {
         return count
     }
 
-    /// How many of the packed children before this index are left.
+    /// How many of the packed children before this index have not been removed.
     private func packedCount(before index: Int) -> Int {
         if isCleared { return 0 }
         let goneCount = hasEdits ? NodeName.withIndex(index) { cells.places(of: .gone, in: name, before: $0).count } : 0

@@ -76,7 +76,7 @@ public struct DocumentPath: Sendable {
         !isLegacy ? text : ByteView(text.first == UInt8(ascii: ".") ? "$" : "$.").array + text
     }
 
-    /// Whether it consists of single names and indexes, and so names one place.
+    /// Whether the path consists of single names and indexes, and so matches at most one node.
     var isStatic: Bool {
         segments.allSatisfy { segment in
             switch segment.selectors.first {

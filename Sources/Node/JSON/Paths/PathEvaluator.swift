@@ -28,7 +28,7 @@ public struct PathEvaluator {
     private static var childrenPerStep: Int { 16 }
     private static var bytesPerStep: Int { 64 }
 
-    /// Without `mayTakeLong`, more than brief work ends with `CommandError.takesLong`.
+    /// Without `mayTakeLong`, an evaluation throws `CommandError.takesLong` after `briefSteps` steps.
     public init(root: DocumentNode, memory: RequestMemory, grant: CommandGrant? = nil, mayTakeLong: Bool = true) {
         self.grant = grant
         self.mayTakeLong = mayTakeLong
@@ -41,7 +41,7 @@ public struct PathEvaluator {
     }
 
     /// For a path that ends in a member name: that name, and the matching parent objects that lack it. Nil for a path
-    /// that ends otherwise.
+    /// that ends otherwise. Throws unless the path `isStatic`.
     public mutating func vacancies(of path: DocumentPath) throws(CommandError) -> (name: [UInt8], in: [DocumentNode])? {
         guard path.isStatic else { throw .fixed("Err wrong static path") }
         guard case .name(let name) = path.segments.last?.selectors.first else { return nil }

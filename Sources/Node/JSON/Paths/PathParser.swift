@@ -1,4 +1,4 @@
-/// Parses a JSONPath. Beyond RFC 9535 it takes what clients of Redis write: a dot before a bracket, and more signs in a name.
+/// Parses a JSONPath. Unlike RFC 9535, it accepts a dot before a bracket and more punctuation in a name, as Redis does.
 import A2Base
 import A2NodeState
 
@@ -39,7 +39,7 @@ struct PathParser {
         while current == " " || current == "\t" || current == "\n" || current == "\r" { at += 1 }
     }
 
-    /// Takes a sign and the white space around it.
+    /// Skips white space, consumes `sign` if it follows, and skips white space again. Returns whether `sign` followed.
     private mutating func takeSpaced(_ sign: StaticString) -> Bool {
         skipSpace()
         defer { skipSpace() }

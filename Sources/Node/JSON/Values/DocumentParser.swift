@@ -155,7 +155,8 @@ struct DocumentParser: ~Copyable {
         removeRepeatedNames(inObjectAt: start)
     }
 
-    /// A repeated member keeps its first place and its last value.
+    /// Merges the members of an object that have the same name, at the position of the first and with the value of the
+    /// last.
     private mutating func removeRepeatedNames(inObjectAt start: Int) {
         var members = Array(PackedValue(builder.view.dropFirst(start)).children)
         var repeats = Set<Int>()

@@ -19,7 +19,8 @@ extension PackedValue {
         return printer.text
     }
 
-    /// Without white space, and so at most six times as long as the packed value.
+    /// The value as JSON text without white space. It needs no limit, because it is at most six times as long as the
+    /// packed value.
     public var text: [UInt8] { text(PrintStyle(), bytesMax: .max)?.array ?? [] }
 }
 

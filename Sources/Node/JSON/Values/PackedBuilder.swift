@@ -36,13 +36,13 @@ public struct PackedBuilder: ~Copyable {
         }
     }
 
-    /// Precedes the value of a member.
+    /// Appends the name of an object's member. Its value must be appended next.
     public mutating func append(name: ByteView) {
         bytes.append(varint: name.count)
         bytes.append(name)
     }
 
-    /// Returns the start, for `endContainer`.
+    /// Reserves room for a container's header. Returns its offset, for `endContainer`.
     public mutating func beginContainer() -> Int {
         bytes.reserve(2 * Self.paddedBytes)
         bytes.commit(2 * Self.paddedBytes)

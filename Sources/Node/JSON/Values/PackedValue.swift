@@ -72,7 +72,7 @@ public struct PackedValue {
         Children(rest: body.dropFirst(min(offset, body.count)), hasNames: kind == .object, left: count - index)
     }
 
-    /// The elements of an array have empty names.
+    /// Iterates over a container's children. The elements of an array have empty names.
     public struct Children: Sequence, IteratorProtocol {
         fileprivate(set) var rest: ByteView
         fileprivate let hasNames: Bool
@@ -93,7 +93,8 @@ public struct PackedValue {
         }
     }
 
-    /// An integer beyond 64 signed bits keeps its digits, but computes as a double.
+    /// The value of a number; nil for other kinds. An integer beyond 64 signed bits is returned as a double, although
+    /// `body` keeps its digits.
     public var number: DocumentNumber? {
         guard kind.isNumber else { return nil }
         if kind == .integer, let integer = body.canonicalInteger { return .integer(integer) }

@@ -1,4 +1,4 @@
-/// The CLIENT command. Subcommands that affect other connections are carried out by the server.
+/// The CLIENT command. Subcommands that list or affect other connections become a `HostRequest` for the event loop.
 import A2Base
 import A2Commands
 import A2NodeState

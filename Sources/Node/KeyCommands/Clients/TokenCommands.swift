@@ -33,8 +33,8 @@ let tokenCommands: [Command] = [
 
 /// Builds a token from this node's latest write in each partition, which is at least as late as the client's.
 private final class TokenWalk: Walk {
-    /// Set if another node asks. The token then covers the writes of all replicas, because an earlier home of the
-    /// partition may have taken the client's writes.
+    /// Set if another node has forwarded the command. The token then covers the writes of all replicas, because an
+    /// earlier home of the partition may have taken the client's writes.
     private let isForOtherNode: Bool
     private var found = SessionToken()
 

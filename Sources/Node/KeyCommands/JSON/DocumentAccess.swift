@@ -1,4 +1,4 @@
-/// Document lookup for the JSON commands, and their replies for the two kinds of path, which match those of Redis.
+/// Helpers for the JSON commands: finding and editing documents, and Redis' replies for JSONPaths and legacy paths.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -91,8 +91,8 @@ extension Invocation {
         notify(.module, event, at: index)
     }
 
-    /// Edits each match of a path once, and commits. The result of a match is nil if `edit` passes it over, or if the edit
-    /// of an ancestor has removed it.
+    /// Edits each match of a path once, and commits. The result of a match is nil if `edit` returns nil for it, or if
+    /// the edit of an ancestor has removed it.
     func editMatches<Result>(
         of path: DocumentPath, event: StaticString,
         _ edit: (DocumentNode, inout DocumentEditor) throws(CommandError) -> Result?

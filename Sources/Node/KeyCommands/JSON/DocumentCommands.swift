@@ -86,7 +86,7 @@ private struct DocumentWrite {
         return (editor.writtenBytes, editor.workingBytes)
     }
 
-    /// Returns whether the path and the condition allowed a write.
+    /// Performs the write and emits `event`. Returns false if the path or the condition allowed no write.
     func run(_ call: borrowing Invocation, event: StaticString, isGranted: Bool = false) throws(CommandError) -> Bool {
         guard var editor = try call.editor(keyIndex, isGranted: isGranted) else {
             if condition == .ifPresent { return false }

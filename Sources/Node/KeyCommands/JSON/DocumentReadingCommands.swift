@@ -116,7 +116,7 @@ private func getSeveral(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Returns false, and does not reply, if a legacy path has no match.
+    /// Replies with a path's matches as JSON text. Returns false, and does not reply, if a legacy path has no match.
     fileprivate func reply(valueOf path: DocumentPath, in root: DocumentNode, _ style: PrintStyle) throws(CommandError)
         -> Bool
     {

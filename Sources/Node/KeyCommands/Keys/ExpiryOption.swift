@@ -1,4 +1,4 @@
-/// The expiration option of SET and GETEX.
+/// The expiration option of SET, GETEX, MSETEX and INCREX.
 import A2Base
 import A2Commands
 import A2Keyspace

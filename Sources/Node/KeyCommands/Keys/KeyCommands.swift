@@ -1,4 +1,4 @@
-/// Commands that delete, rename and describe keys of any type.
+/// Commands that delete, rename, copy, move, touch and describe keys of any type.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -192,13 +192,14 @@ private func renameIfAbsent(_ call: inout Invocation) throws(CommandError) {
     call.reply.integer(1)
 }
 
-/// Emits the "new" event in the cases that the executor misses. It detects new keys only in the client's database, and
-/// Redis also reports a replaced destination as new.
+/// Emits the "new" event in the cases that the executor misses. The executor detects new keys only in the client's
+/// database, and Redis also reports a replaced destination as new.
 private func notifyOfNew(_ destination: KeyHandle, from source: KeyHandle) {
     if destination.database != source.database || destination.exists { destination.notify(.new, "new") }
 }
 
-/// A document becomes one new value, because the names of its cells hold only under its own key.
+/// Copies a key's value and TTL. A document is copied as one new value, not cell by cell, because the names of its
+/// cells hold only under its own key.
 private func copyValue(of source: KeyHandle, to destination: KeyHandle) throws(CommandError) {
     guard source.type == .json, let document = source.peekCollection() else { return source.copy(to: destination) }
     try destination.replace(withDocument: document.documentValue, deadline: source.deadlineMilliseconds)

@@ -128,7 +128,7 @@ private func dump(_ call: inout Invocation) throws(CommandError) {
 }
 
 extension Invocation {
-    /// Nil for a missing key.
+    /// The key's value in the format of DUMP; nil for a missing key.
     func dumpPayload(of key: KeyHandle) -> ByteBuffer? {
         let value = key.read()
         guard let collection = key.peekCollection() else {
@@ -224,8 +224,8 @@ private func restore(_ call: inout Invocation, _ options: RestoreOptions) throws
     call.reply.ok()
 }
 
-/// Restores a key so that concurrent writes win over it. That flag applies to a whole draft, so this command is not
-/// allowed in MULTI or scripts.
+/// Restores a key so that concurrent writes win over it. `yieldToConcurrentWrites` would affect the other writes of a
+/// draft too, so this command is not allowed in MULTI or scripts.
 @Sendable
 private func restoreYielding(_ call: inout Invocation) throws(CommandError) {
     // A strong key has no concurrent writes.

@@ -74,10 +74,10 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
     call.effect = .walk(walk.limited(to: listed))
 }
 
-/// Detects that keys have changed sides during a SCAN. A scan lists the CRDT keys first, so it would miss the keys that
-/// a RELEASE moves behind its cursor. Therefore the lowest bits of a cursor count the keyspaces that have ended, and a
-/// call ends at a position that leaves these bits free. A scan whose cursor has another count starts again. So does one
-/// that an ADOPT has sent to a keyspace with a cursor for CRDT keys.
+/// Detects that strong keys have become CRDT keys, or the reverse, during a SCAN. A scan lists the CRDT keys first, so
+/// it would miss the keys that a RELEASE moves behind its cursor. Therefore the lowest bits of a cursor count the
+/// keyspaces that have ended, and a call ends at a position that leaves these bits free. A scan whose cursor has
+/// another count starts again. So does one that an ADOPT has sent to a keyspace with a cursor for CRDT keys.
 private struct ScanEra {
     /// The low bits that this era puts into a cursor; 0 inside a strong keyspace.
     let mark: UInt64

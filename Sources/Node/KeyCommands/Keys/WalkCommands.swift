@@ -60,8 +60,8 @@ let walkCommands: [Command] = [
         categories: "@keyspace @dangerous", handler: swapDatabases),
 ]
 
-/// Nodes would swap at different times, so the database number of a write in flight would mean different databases on
-/// different nodes.
+/// Always fails. Nodes would swap at different times, so the database number of a write in flight would mean different
+/// databases on different nodes.
 @Sendable
 private func swapDatabases(_ call: inout Invocation) throws(CommandError) {
     throw .built(
@@ -269,7 +269,8 @@ private final class CountWalk: Walk {
     var count = 0
     /// Set during a conversion, when the keys have to be counted one by one.
     var visible: ListableKeys?
-    /// See `ReplyMerge.keyCount`.
+    /// Whether the count is wrapped in an array, which tells the forwarding node to add the strong keys itself; see
+    /// `ReplyMerge.keyCount`.
     var isWrapped = false
 
     init(database: Int) { self.database = database }

@@ -31,7 +31,8 @@ let quotaCommands: [Command] = [
 ]
 
 extension Invocation {
-    /// Nil if the key is not a quota. Reads the clock now, because the loop's cached time may predate the request.
+    /// The key's quota; nil if the key is not a quota. Reads the clock now, because the loop's cached time may predate
+    /// the request.
     @inline(__always)
     func quota(_ key: KeyHandle) -> QuotaHandle? {
         QuotaHandle(key, node.quotas, steadyMilliseconds: node.process.steadyMilliseconds())

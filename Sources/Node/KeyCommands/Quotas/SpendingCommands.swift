@@ -1,4 +1,4 @@
-/// Commands that spend tokens. A node decides locally from its escrow; a request that exceeds it may await a transfer.
+/// Commands that spend tokens. A node spends from its own share; a request that exceeds it may await a transfer.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -99,7 +99,8 @@ extension Invocation {
         if verdict != .waits { reply.integer(verdict == .admitted ? quota.remaining : -1) }
     }
 
-    /// The INCR and DECR family, on a key that does not hold a string.
+    /// Runs the INCR and DECR family on a quota. A positive amount takes tokens from a rate, but restocks a budget; a
+    /// negative amount takes from a budget. Throws WRONGTYPE if the key is not a quota.
     @inline(never)
     mutating func addToQuota(_ amount: Int64) throws(CommandError) {
         guard let quota = quota(key(1)) else { throw .wrongType }
@@ -130,7 +131,8 @@ extension Invocation {
         }
     }
 
-    /// GET and MGET on a key that does not hold a string. Returns false if it is not a quota either.
+    /// Replies to GET or MGET with a quota's remaining tokens. Returns false, and does not reply, if the key is not a
+    /// quota.
     @inline(never)
     func replyRemaining(_ key: KeyHandle) -> Bool {
         guard let quota = quota(key) else { return false }
@@ -138,7 +140,8 @@ extension Invocation {
         return true
     }
 
-    /// Defines the quota if the key is missing or has a different rule.
+    /// Defines a quota with this rule, for a key that is missing or has a different rule. Throws WRONGTYPE if the key
+    /// holds a budget or another type.
     @inline(never)
     fileprivate func makeQuota(_ key: KeyHandle, _ rule: QuotaRule) throws(CommandError) -> QuotaHandle {
         guard (key.type ?? .quota) == .quota, key.quotaRule?.kind != .budget else { throw .wrongType }

@@ -139,7 +139,8 @@ private func flush(_ call: inout Invocation) throws(CommandError) {
 extension Invocation {
     fileprivate var catalog: LibraryCatalog { node.scripts.libraries }
 
-    /// Throws if a text does not load, or registers a function name of a library that is not being replaced.
+    /// Loads each text to find the functions that it registers. Throws if a text does not load, if the functions exceed
+    /// the memory limit, or if a function's name is taken by a library that is not being replaced.
     fileprivate func examine(_ texts: [LibraryText], replacing fields: Set<String>) throws(CommandError) -> [Library] {
         let loader = try lua.libraries
         try loader.examineStored()

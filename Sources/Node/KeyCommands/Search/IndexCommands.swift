@@ -1,4 +1,4 @@
-/// The commands that create, name and drop search indexes.
+/// The commands that create, alter, describe, list, alias and drop search indexes.
 import A2Base
 import A2CRDT
 import A2Commands

@@ -27,7 +27,8 @@ struct BitfieldType {
         return isSigned ? aligned >> shift : Int64(bitPattern: pattern & mask)
     }
 
-    /// The argument of BITFIELD SET. For an unsigned type, a negative number counts as a large positive one.
+    /// The number that an argument of BITFIELD SET stands for. For an unsigned type, a negative number counts as a
+    /// large positive one.
     func exact(_ value: Int64) -> Int128 {
         isSigned ? Int128(value) : Int128(UInt64(bitPattern: value))
     }

@@ -126,7 +126,7 @@ private struct BitfieldEditor: ~Copyable {
         copy.commit(count - present)
     }
 
-    /// Returns the reply; nil if an overflow prevents the change.
+    /// Applies one operation. Returns its reply; nil if an overflow prevents the change.
     mutating func perform(_ operation: BitfieldOperation) -> Int64? {
         let place = operation.place
         let bytes = load(place.firstByte)

@@ -108,7 +108,8 @@ extension Invocation {
     @inline(__always)
     func set(_ key: KeyHandle, toArgument index: Int, deadline change: DeadlineChange) {
         if case .at(let deadline) = change, hasPassed(deadline) {
-            // Already expired, so delete. Writing it would be wrong, because a write made after a deadline survives it.
+            // The deadline has passed, so delete the key. A value written with that deadline would not expire, because
+            // a write made after a deadline survives it.
             key.announce()
             key.delete()
         } else {

@@ -61,7 +61,7 @@ extension Invocation {
 }
 
 extension KeyHandle {
-    /// Zero for an absent key.
+    /// The tick of the stamp of the key's last write; 0 for a missing key.
     fileprivate var version: Int64 { Int64(describe()?.stamp.tick ?? 0) }
 }
 

@@ -38,7 +38,7 @@ extension CommandSpec {
             CommandCategory(rawValue: String($0.drop { $0 == "@" }))
         }
         found += named
-        // A row that names its own data type categories does not get its group's: SORT, WAIT.
+        // A row that names a category other than @dangerous and @admin does not get its group's, as with SORT and WAIT.
         if !onlyContains, !named.contains(where: { $0 != .dangerous && $0 != .admin }), let groupCategory {
             found.append(groupCategory)
         }

@@ -131,7 +131,7 @@ extension [UInt8] {
 
     public var text: String { String(decoding: self, as: UTF8.self) }
 
-    /// Whether it can be written as one word in an ACL file.
+    /// Whether these bytes can be written as one word in an ACL file.
     public var isOneWord: Bool { !contains(where: Self.separates) }
 
     public var words: [[UInt8]] { split(whereSeparator: Self.separates).map(Array.init) }

@@ -28,7 +28,8 @@ public struct UserFact: Hashable, Sendable {
     /// Rules, as ACL SETUSER takes them.
     let value: [UInt8]
 
-    /// An explicit tombstone: a concurrent SETUSER would survive an observed remove.
+    /// The fact that marks a user as deleted. If a deletion only removed the user's facts, those that a concurrent
+    /// SETUSER adds would survive.
     public static let deleted = UserFact(.state, "deleted".utf8)
 
     fileprivate static let allKeys = UserFact(.key, "~*".utf8)
@@ -86,7 +87,7 @@ public struct UserFact: Hashable, Sendable {
 extension Set<UserFact> {
     public var life: UInt64 { map(\.life).max() ?? 0 }
 
-    /// The facts of the latest incarnation, with `life` reset to 0.
+    /// The facts that have the highest `life`, with `life` reset to 0.
     public var current: Set<UserFact> {
         let life = life
         return Set(filter { $0.life == life }.map { $0.inLife(0) })
@@ -129,7 +130,8 @@ extension UserRules {
         return facts + keys.map { UserFact(.key, $0.text) } + root.channelRules.map { UserFact(.channel, $0) }
     }
 
-    /// A field without a value allows nothing, nor does an unknown rule from a newer version.
+    /// Builds a user's rules from its facts. A field without a value allows nothing, nor does an unknown rule from a
+    /// newer version.
     init(_ table: CommandTable, facts: Set<UserFact>) {
         self.init(table, allChannels: false)
         var facts = facts.current

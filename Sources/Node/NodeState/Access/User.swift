@@ -4,9 +4,9 @@ import A2Base
 public final class User: Sendable {
     public let name: [UInt8]
     public let rules: UserRules
-    /// The incarnation: it changes when the user is deleted and recreated.
+    /// The user's `UserFact.life`, which changes when the user is deleted and recreated.
     private let life: UInt64
-    /// Nil if the user is unrestricted.
+    /// The checks for this user's commands; nil if the user is unrestricted.
     public let access: Access?
     /// The node is still loading the cluster's users, which may revoke this one. Its clients run only commands that
     /// `servesJoin`, and their logins are checked again afterwards.

@@ -25,7 +25,7 @@ public final class UserRegistry: Sendable {
     public let audit = AuditLog()
     /// The user of HTTP requests that need no password. It cannot be looked up or edited.
     public let observer: User
-    /// The internal user of the connection on which this node reads strong keys for a Redis replica. It cannot be
+    /// The built-in user of the connection on which this node reads strong keys for a Redis replica. It cannot be
     /// looked up or edited either.
     public let replicaReader: User
 
@@ -73,7 +73,7 @@ public final class UserRegistry: Sendable {
     /// The user's rules, excluding `requirepass`.
     func storedRules(of name: [UInt8]) -> UserRules? { rules(name, facts(of: name)) }
 
-    /// Nil for a wrong name or password.
+    /// The user who logs in with this name and password. Nil if either is wrong, or if the user is off.
     public func user(_ name: ByteView, password: ByteView) -> User? {
         let hash = UserRules.hash(password)
         let mapsCertificates = state.withLock { $0.mapsCertificates }

@@ -1,4 +1,4 @@
-/// The errors, delays and load that the clients and peers of a node have seen in the last ten seconds.
+/// The errors, delays and load of a node in the last ten seconds, and its usual load over the last ten minutes.
 import A2Base
 
 /// An error reply to an application.
@@ -35,7 +35,7 @@ public struct RecentActivity: Sendable {
         /// How long the clients of applications have waited for replies. `longWaits` has the long waits by cause.
         public var waits = LoopStatistics.Row()
         public var longWaits = FrequentValues<WaitCause>()
-        /// The number of one-second periods in which at least one wait in a hundred was long.
+        /// The number of one-second periods in which more than one wait in a hundred was long.
         public fileprivate(set) var slowPeriodCount = 0
         public var failures = FrequentValues<CommandFailure>()
         public var refusals = FrequentValues<ConnectionFailure>()

@@ -1,4 +1,4 @@
-/// Events for clients that block or subscribe, from the thread that commits to the loop that owns the connection.
+/// Events for clients that block, subscribe or track keys, queued by any thread for the loop of their connection.
 ///
 /// Unlike a mailbox, posting wakes no thread: a writer posts with its partition locked, which keeps the events of a key in
 /// order, and wakes the loops at the end of its turn. A loop also polls its queue between two commands.
@@ -54,7 +54,8 @@ public struct Publication: Sendable {
 public enum ClientEvent: Sendable {
     /// The command of a blocked client has run.
     case served(Waiter, reply: [UInt8])
-    /// The key may be ready: serve its blocked clients, also locking these partitions.
+    /// The key may be ready, so the loop should try to serve its blocked clients. The partitions have to be locked as
+    /// well, because a client such as that of BLMOVE writes to a second key.
     case look(WaitedKey, PartitionSet)
     case message(Publication)
     /// A tracked key has changed. `prefix` and `isStrong` are set only for BCAST.

@@ -1,4 +1,4 @@
-/// The tables of clients that subscribe, track keys or block, on this node and on its peers.
+/// The clients that subscribe, track keys or block, what the peers' clients wait for, and the Redis replicas.
 import A2Base
 import A2Keyspace
 import A2Options

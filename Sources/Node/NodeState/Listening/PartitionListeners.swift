@@ -31,7 +31,8 @@ public final class PartitionListeners: @unchecked Sendable {
     private var reviewedMilliseconds: Int64 = 0
     var trackers = KeyReaders()
 
-    /// How long a node keeps its turns after its last blocking pop, since its workers may only be busy.
+    /// How long after its last blocking pop a node still takes part in the `Turns` of a queue, since its workers may
+    /// only be busy.
     private static let lingerMilliseconds: Int64 = 10_000
 
     public init(_ partition: UnsafeMutablePointer<Partition>) { self.partition = partition }

@@ -1,4 +1,4 @@
-/// This node's copy of the `ClusterRecords`, and how far its threads have carried them out.
+/// This node's copy of the `ClusterRecords`, the outcome of acting on each field, and the state of its backups.
 import A2Base
 import A2Consensus
 import A2Options
@@ -15,7 +15,7 @@ public struct BackupReport: Sendable {
     public var sinceMilliseconds: Int64?
     /// See `BackupState.held`.
     public var isHeld = false
-    /// The store has this node's writes up to this time.
+    /// The backup store has this node's writes up to this time.
     public var shipped: (unixMilliseconds: Int64, monotonicMilliseconds: Int64)?
     /// The removed keyspaces whose folders the backup no longer needs.
     public var shippedKeyspaces: [KeyspaceID] = []
@@ -23,7 +23,8 @@ public struct BackupReport: Sendable {
     /// The bytes sent so far of the full backup that is under way.
     public var sentBytes = 0
     public var failure: String?
-    /// Why the last full backup has failed. Unlike `failure`, it outlasts the shipments that continue the former one.
+    /// Why the last full backup has failed. Unlike `failure`, it stays set while the log is still sent successfully on
+    /// top of the previous full backup.
     public var fullFailure: String?
     /// The latest period whose log was dropped before it was sent, in Unix milliseconds.
     public var gap: ClosedRange<Int64>?
@@ -49,7 +50,7 @@ public struct BackupReport: Sendable {
 public final class ClusterRecordRegistry: Sendable {
     private let records = Guarded(ClusterRecords())
     private let outcomesByField = Guarded<[String: ClusterRecordOutcome]>([:])
-    /// Why this node could not carry out a rotation.
+    /// For each secret, why this node could not apply a rotation of it.
     public let rotationObstacles = Guarded<[Rotation.Secret: String]>([:])
     public let backup = Guarded(BackupReport())
 

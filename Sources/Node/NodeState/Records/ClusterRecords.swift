@@ -6,6 +6,7 @@
 ///     rotation:SECRET    see `Rotation`
 ///     backup-request     any new value asks each node for a full backup
 ///     restore            the backup that is being restored into the cluster
+///     undo               the node through which an undo is writing
 ///     removed:NAME       for each secret that the machine of a removed node has, the digest of its rotation then
 import A2Base
 import A2CRDT

@@ -5,7 +5,8 @@ import A2CIntrinsics
 import A2Keyspace
 import Synchronization
 
-/// The result of REPLICAOF, or the part of an A2.MIGRATION that never changes.
+/// The operator's order to follow a Redis server. It comes from REPLICAOF, or is the part of an A2.MIGRATION that never
+/// changes.
 public struct SourceOrder: Equatable, Sendable {
     /// Random, so that repeating the command is a new order. Never zero.
     public let id: UInt64

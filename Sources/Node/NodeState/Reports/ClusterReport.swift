@@ -1,4 +1,4 @@
-/// The replicator's latest status report, which INFO, ROLE and A2.PEERS read from any event loop.
+/// The replicator's latest status report, which any thread may read, as for INFO, A2.PEERS, readiness and health.
 import A2Base
 import A2Health
 import A2Membership

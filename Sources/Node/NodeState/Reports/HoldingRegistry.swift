@@ -90,8 +90,9 @@ public final class HoldingRegistry: Sendable {
 
     // MARK: Snapshots
     //
-    // The log before a drop does not fit a partition that a snapshot has read after it. So a snapshot records the
-    // holding at its start, and no drop is logged until it ends.
+    // A snapshot records the holding at its start, and only urgent drops are logged until it ends. Otherwise it could
+    // store a partition that a drop has emptied. Recovery replays the log from the snapshot's start, so it would apply
+    // the frames from before the drop to that empty partition, and fail because their predecessors are missing.
 
     /// Call before logging a holding. Returns false, and changes nothing, if the holding drops a partition while a
     /// snapshot is running, unless `isUrgent`.

@@ -1,4 +1,4 @@
-/// The latest status of the write-ahead log and the snapshots, for INFO and LASTSAVE.
+/// The latest status of the write-ahead log and the snapshots, for INFO, LASTSAVE, health and `SnapshotSchedule`.
 import A2Base
 
 public struct PersistenceReport: Sendable {

@@ -1,4 +1,4 @@
-/// The plan that this node follows, as the peer thread publishes it for the loops.
+/// The plan of which nodes should hold each partition, as the peer thread publishes it for the loops.
 import A2Base
 import A2Membership
 import Synchronization

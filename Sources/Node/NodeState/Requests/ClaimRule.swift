@@ -3,7 +3,7 @@
 import A2Base
 
 public enum ClaimRule: Equatable, Sendable {
-    /// The command reads or writes no value, such as EXPIRE.
+    /// The command claims nothing itself: it has no keys, runs a script, or touches no value, as EXPIRE does.
     case none
 
     /// A later write of the key claims all of it in a script, and the cells that it changes in a transaction.

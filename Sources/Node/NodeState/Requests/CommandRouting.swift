@@ -55,7 +55,8 @@ extension SpreadRule {
     /// Whether a command with a single key may run wherever that key's home is.
     public var followsKey: Bool { if case .keys = self { true } else { false } }
 
-    /// Whether any node that serves the key answers for itself.
+    /// Whether the command describes one node's copy of its key, and so runs at any holder instead of going to the
+    /// home.
     public var describesCopy: Bool { if case .copy = self { true } else { false } }
 
     public var waitsForPeers: Bool { if case .wait = self { true } else { false } }
@@ -77,7 +78,8 @@ extension SpreadRule {
         }
     }
 
-    /// Whether strong keys may be among the parts. MSET is not split, because its callers expect all or nothing.
+    /// Whether the command may be split by its keys among strong keyspaces and the CRDT keys. MSET is not split in this
+    /// way, because its callers expect all or nothing.
     public var splitsAcrossKeyspaces: Bool {
         switch self {
         case .split(.values, _), .split(.sum, _): true

@@ -45,9 +45,11 @@ public struct CommandFlags: OptionSet, Sendable {
     public static let managesScripts = CommandFlags(rawValue: 1 << 24)
     /// The SUBSCRIBE and UNSUBSCRIBE families, which reply with pushes.
     public static let subscribes = CommandFlags(rawValue: 1 << 25)
-    /// ACL SETUSER and DELUSER: the handler gets the partition of the stored users.
+    /// The ACL commands that change users, such as SETUSER and LOAD: the handler gets the partition of the stored
+    /// users.
     public static let managesUsers = CommandFlags(rawValue: 1 << 26)
-    /// FT.CREATE and the commands for aliases: the handler gets the partition of the stored index definitions.
+    /// FT.CREATE, FT.ALTER and the commands that change aliases or dictionaries: the handler gets the partition of the
+    /// stored index definitions.
     public static let managesIndexes = CommandFlags(rawValue: 1 << 28)
     /// Copies elements from its source keys to another key. Runs on the script thread if the keys are large.
     public static let copiesElements = CommandFlags(rawValue: 1 << 27)
@@ -91,7 +93,8 @@ public struct CommandFlags: OptionSet, Sendable {
     /// Applications send the command, as opposed to consoles and exporters. `CommandSpec.init` derives this flag, so no
     /// row states it.
     public static let ofApplications = CommandFlags(rawValue: 1 << 59)
-    /// Load balancers and exporters send it, although it is in no administrative group.
+    /// Load balancers and exporters send the command. It therefore does not get `ofApplications`, although it is not
+    /// administrative.
     public static let monitors = CommandFlags(rawValue: 1 << 60)
 
     public static let managesSystemKeys: CommandFlags = [.managesScripts, .managesUsers, .managesIndexes]

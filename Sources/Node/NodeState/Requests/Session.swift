@@ -59,7 +59,8 @@ public struct Session: ~Copyable {
     public var tokens = TokenSession()
     /// The password of a restricted user, whose scripts have to run at the source of a migration with that user's rights.
     public private(set) var sourcePassword: [UInt8] = []
-    /// The hash of the key of the last SET NX. If the client increments that key, it is a counter and not a lock.
+    /// The hash of the key of the last write that only creates, such as SET NX. If the client increments that key, the
+    /// key is a counter and not a lock.
     public var createdKeyHash: UInt64 = 0
     /// Nil outside a script.
     public var scriptReads: ScriptReads?

@@ -1,4 +1,6 @@
-/// The writes that a client has to see, on whichever node it continues. A client can forge a token, so it moves no clock.
+/// The writes that a client has to see, on whichever node it continues.
+///
+/// A client can forge a token, so a node never advances its clock to the stamps in one.
 ///
 ///     token = 1 cluster(8) count (partition(1) stamp(8)) … count stamp(8) … count (keyspace(8) index) …      in URL-safe Base64
 import A2Base

@@ -123,7 +123,8 @@ public final class HotKeys: Sendable {
         pace: inout SamplePace
     ) {
         let (weight, lot) = pace.take()
-        // MEMORY USAGE, OBJECT and A2.META only inspect a key, and a script's commands are sampled individually.
+        // Skip subcommands and administrative commands, most of which only inspect a key, as MEMORY USAGE and A2.META
+        // do. Skip scripts too, because their commands are sampled individually.
         guard command.pointee.parent == nil, command.pointee.flags.isDisjoint(with: [.admin, .runsScript]) else {
             return
         }

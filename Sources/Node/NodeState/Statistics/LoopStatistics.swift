@@ -1,5 +1,7 @@
-/// One event loop's statistics. Written only by its thread and read by the loop that answers INFO. Each counter is a
-/// relaxed atomic updated by load and store, which is as cheap as a plain variable.
+/// The statistics of one event loop, or of another thread that runs commands.
+///
+/// Only that thread counts, and any thread may read or reset the counters. Each counter is a relaxed atomic updated by
+/// load and store, which is as cheap as a plain variable.
 import A2Base
 import Synchronization
 
@@ -141,7 +143,7 @@ public final class LoopStatistics: Sendable {
 
     public var errorCounts: [(code: [UInt8], count: UInt64)] { errors.withLock { $0 } }
 
-    /// CONFIG RESETSTAT. A counter that its owner is updating concurrently may survive the reset.
+    /// CONFIG RESETSTAT. A counter that the loop's thread is updating concurrently may survive the reset.
     public func reset() {
         for index in 0...totalWord { rows[index].store(0, ordering: .relaxed) }
         errors.withLock { $0.removeAll() }

@@ -168,7 +168,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
         return buckets
     }
 
-    /// Microseconds that `percent` of the calls did not exceed, to the nearest bucket.
+    /// Microseconds that `percent` of the calls did not exceed, rounded up to the bound of a bucket.
     public func percentile(_ percent: Double, _ sum: LoopStatistics.Row) -> Double {
         let wanted = percent / 100 * Double(sum.calls)
         var cumulated = 0.0

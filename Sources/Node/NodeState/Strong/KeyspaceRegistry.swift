@@ -57,7 +57,8 @@ public struct KeyspaceRegistry: ~Copyable, Sendable {
     private let timeout = Atomic<Int64>(0)
     private let electionTimeout = Atomic<Int64>(0)
     private let replyLimit = Atomic<Int>(0)
-    /// The number of keys in the latest reply from each keyspace, which is newer than the owner's periodic summary.
+    /// For each keyspace, the count of all its keys as its latest reply has reported it. That may be newer than the
+    /// owner's periodic summary.
     private let heardCounts = Guarded<[KeyspaceID: (index: Int, keys: Int)]>([:])
     /// Set once the node has opened all its keyspaces and caught up with them. It stays set, so that a keyspace created
     /// later does not make the node unready.
@@ -142,7 +143,7 @@ public struct KeyspaceRegistry: ~Copyable, Sendable {
 }
 
 extension Node {
-    /// Whether the option skip-keyspace names it.
+    /// Whether the option skip-keyspace names this keyspace.
     public func skips(_ keyspace: KeyspaceCatalog.Entry) -> Bool {
         settings.list(.skipKeyspace).contains { $0 == keyspace.definition?.name }
     }
@@ -162,7 +163,8 @@ extension Node {
     }
 
     /// Why the node is not ready because of its strong keyspaces; nil if it is. Readiness must wait for them, because
-    /// the operator then replaces the next voter. `hasCatalog` is false while the catalog may still lack keyspaces.
+    /// an operator stops the next voter as soon as this node is ready, and the quorum may then depend on this node.
+    /// `hasCatalog` is false while the catalog may still lack keyspaces.
     func keyspaceObstacle(hasCatalog: Bool) -> String? {
         if cluster.keyspaces.hasStarted.load(ordering: .relaxed) { return nil }
         let statuses = statusesOfOpenKeyspaces

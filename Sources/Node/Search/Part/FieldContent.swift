@@ -16,7 +16,8 @@ enum FieldContent {
     case places([Coordinates])
     case vectors([Vector], VectorFormat)
 
-    /// Fails for a value that does not fit the field. As in Redis, the whole document is then left out.
+    /// Fails for a value of the wrong type or form, such as a text in a numeric field or a vector of the wrong length.
+    /// As in Redis, the whole document is then left out.
     init(_ matches: [StoredValue], for field: Field, in keyType: Schema.KeyType) throws(SearchError) {
         if let format = field.vectorFormat {
             self = .vectors(try Self.components(of: matches, format, in: keyType).map { Vector($0, format) }, format)

@@ -8,7 +8,7 @@
 import A2Base
 
 public final class IndexPart {
-    /// A key that has the index's type, but a value that does not fit the schema.
+    /// A key that has the index's type, but is not indexed because a value has the wrong type or form for its field.
     public struct Failure: Sendable {
         public let key: [UInt8]
         public let reason: String

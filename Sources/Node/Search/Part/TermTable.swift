@@ -10,7 +10,7 @@ final class TermTable {
     private struct Term {
         /// The offset in `bytes` at which the term ends.
         let end: Int
-        /// A number that the table's owner stores with the term. It is kept here so that a lookup loads it into the CPU
+        /// A number that the table's user stores with the term. It is kept here so that a lookup loads it into the CPU
         /// cache too.
         var value = -1
     }
@@ -40,7 +40,7 @@ final class TermTable {
     @inline(always)
     func withTerm<Result>(_ number: Int, _ body: (ByteView) -> Result) -> Result { body(term(number)) }
 
-    /// The number that the table's owner stores with a term; negative until it is set.
+    /// The number that the table's user stores with a term; negative until it is set.
     subscript(valueOf number: Int) -> Int {
         @inline(always) get { terms[number].value }
         @inline(always) set { terms[number].value = newValue }
@@ -159,7 +159,8 @@ private struct PostingReader {
 
 /// The postings of all terms, in one array. Each links to the previous one of its term.
 ///
-/// New postings are appended, and each of these costs a query a cache miss. A copy has those of a term side by side.
+/// New postings are appended, so they are scattered, and each costs a query a cache miss. In a copy of the index, the
+/// postings of a term lie side by side.
 ///
 ///     posting = distanceBack document field count positionStep...      all varints
 final class InvertedIndex {

@@ -6,8 +6,7 @@ struct TextTotals {
     var length = 0.0
 }
 
-/// The summed weights of all words of a document, and the weighted frequency of its most frequent word, over all
-/// fields.
+/// The summed weights of all words of a document, and the highest weighted frequency of a word within any one field.
 struct TextSize {
     let length: Float
     let topFrequency: Float

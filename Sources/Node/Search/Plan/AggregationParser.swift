@@ -90,7 +90,8 @@ extension QueryPlan {
         }
     }
 
-    /// As in Redis, the SORTBY and the LIMIT between two groupings are one step, at the place of the first of them.
+    /// As in Redis, the SORTBY and the LIMIT between two groupings are one step. That step is at the place of the
+    /// SORTBY, or of the first LIMIT if there is no SORTBY.
     private mutating func add(_ clause: Clause, arrangement: inout Int?) throws(SearchError) {
         var keys: [SortKey] = []
         var page = Self.sortedPage

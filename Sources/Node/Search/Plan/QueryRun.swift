@@ -1,7 +1,7 @@
 /// One execution of a plan over any number of parts.
 ///
-/// Where other nodes hold some of the parts, each has a run that only collects rows, and sends them as its *findings*.
-/// The run of the client's node passes all rows through the steps.
+/// Where other nodes hold some of the parts, each has a run that only collects rows, and sends them as its *findings*,
+/// which are unrelated to the findings of health. The run of the client's node passes all rows through the steps.
 import A2Base
 
 /// Reads the documents of the partition whose part is being searched.

@@ -1,4 +1,4 @@
-/// The functions of expressions. An argument of the wrong type gives null, or for a mathematical function NaN.
+/// The functions of expressions. Most give null for an argument of the wrong type, and mathematical ones give NaN.
 import A2Base
 import A2CIntrinsics
 

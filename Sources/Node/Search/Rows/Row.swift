@@ -40,7 +40,8 @@ public enum Value: Sendable {
 }
 
 public struct Row: Sendable {
-    /// The document's key. It decides between rows that sort alike, so that equal data gives equal pages on every node.
+    /// The document's key, or for a group its encoded GROUPBY values. It decides between rows that sort alike, so that
+    /// equal data gives equal pages on every node.
     public let key: [UInt8]
     /// By the slots of a `QueryPlan`. Nil where the document has no value.
     public internal(set) var values: [Value?]
@@ -132,8 +133,8 @@ extension ByteBuffer {
 }
 
 extension ByteReader {
-    /// Decodes a value. A list is malformed here, because only reducers make lists, and they run after the rows have
-    /// been sent between nodes.
+    /// Decodes a value. A list is malformed here, because only APPLY and reducers make lists, and they run after the
+    /// rows have been sent between nodes.
     fileprivate mutating func value() -> Value? {
         switch ValueTag(rawValue: byte()) {
         case .missing: return nil

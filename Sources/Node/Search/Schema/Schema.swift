@@ -120,7 +120,8 @@ public struct VectorFormat: Equatable, Sendable {
         case cosine = "COSINE"
     }
 
-    /// The options of HNSW that FT.INFO repeats. No graph is built: queries scan `SignCodes`.
+    /// The options of HNSW, which FT.INFO repeats. No graph is built: queries scan the vectors or their `SignCodes`.
+    /// Only `searchWidth` has an effect, on `VectorTarget.margin`.
     public struct Graph: Equatable, Sendable {
         public internal(set) var edgeCount = 16
         public internal(set) var constructionWidth = 200

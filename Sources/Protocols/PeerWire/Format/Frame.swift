@@ -16,8 +16,8 @@
 /// The records of a large frame are covered only by the checksum of the link message or log batch that carries them, so the
 /// writer does not read them again while it holds the partition.
 ///
-/// A cut is nearly always a fence: the last stamp of some replica's whole millisecond. No stamp in a frame, its records
-/// included, is later than its own: a clock that follows that follows them all.
+/// A cut is nearly always a fence: the highest stamp that has the first tick of a millisecond. No stamp in a frame, its
+/// records included, is later than the frame's own stamp, so a clock that has passed that stamp has passed them all.
 ///
 /// A reader refuses a frame of another version by its number.
 import A2Base
@@ -30,7 +30,7 @@ public struct FrameHeader: Equatable, Sendable {
     public var cut: Stamp
     public var dependencies: FewStamps
     public var hasAllDependencies: Bool
-    /// Part of a MULTI or a script that wrote other partitions too.
+    /// The frame is part of a transaction, script or multi-key command that wrote other partitions too.
     public var isGrouped: Bool
 
     public init(

@@ -214,7 +214,7 @@ public enum RefusalCode: UInt8, Sendable, CaseIterable {
     case duplicateNode, expelled, unexpectedMessage, malformedMessage, busy, otherHistory
     /// A different node answered than the one that was dialled.
     case elsewhere
-    /// The node has written under the replica id of one of its earlier runs.
+    /// The node has written under a replica id that another incarnation has used, so their stamps could collide.
     case nameUsed
     /// The joiner's assigned id belongs to another name, or its name is retired.
     case idTaken

@@ -1,4 +1,4 @@
-/// Quota messages between nodes. The transfers themselves are frames, not messages.
+/// Quota messages between nodes. The transfers of tokens themselves are frames, not messages.
 import A2Base
 import A2CRDT
 

@@ -58,7 +58,7 @@ public struct MemberTable: Equatable, Sendable {
     /// Whether any other node has ever been a member.
     public func hasNode(besides node: UInt8) -> Bool { names.contains { $0.rows.contains { $0.entry.node != node } } }
 
-    /// The current rows of all replicas that are not gone, ascending: the peers to dial.
+    /// The current rows of all replicas that are not gone, ascending. They include this node's own row.
     public var present: [MemberEntry] { currents.filter { !$0.status.isGone } }
 
     /// Replicas that two incarnations claim at once, because two nodes admitted them without knowing of each other.

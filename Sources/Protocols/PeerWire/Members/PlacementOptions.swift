@@ -7,9 +7,10 @@ public struct PlacementOptions: Equatable, Sendable {
     public var copies: UInt8?
     /// The failure domain; empty for none.
     public var zone: String
-    /// The node's share of the copies, relative to the other nodes of its region. With 0 it is emptied.
+    /// The node's share of the copies, relative to the other nodes of its region. With 0, the node's partitions move to
+    /// the others.
     public var weight: UInt16
-    /// After A2.LEAVE. The node is emptied even if the others have the weight 0 too.
+    /// Set by A2.LEAVE. The node's partitions then move to the other nodes, even if these all have the weight 0.
     public var isLeaving = false
 
     public init(copies: UInt8? = nil, zone: String = "", weight: UInt16 = 100) {

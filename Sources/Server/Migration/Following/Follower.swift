@@ -1,5 +1,7 @@
-/// The thread that carries out REPLICAOF. For each order it starts a thread per shard of the source, which connects
-/// again after every broken link, and they all end when the order is replaced or one of them cannot continue.
+/// The thread that makes the cluster follow a Redis server after REPLICAOF.
+///
+/// For each order it starts a thread per shard of the source, which connects again after every broken link. These
+/// threads all end when the order is replaced, or one of them cannot continue.
 /// During a move this thread is the node's `MigrationMember`, and `MigrationDriver` starts the following.
 import A2Base
 import A2Commands

@@ -1,7 +1,7 @@
 /// The replica's side of Redis' replication protocol: the handshake, the dump, the stream, and acknowledgements.
 ///
-/// Input is read as it arrives, and waits on disk beyond a few megabytes. A primary drops a replica that leaves its
-/// stream unread while it loads the dump.
+/// Input is read as it arrives, and waits on disk beyond a few megabytes, because a primary drops a replica that leaves
+/// its stream unread while it loads the dump.
 import A2Base
 import A2Commands
 import A2NodeState

@@ -1,7 +1,8 @@
 /// Follows a server that refuses PSYNC, as hosted services do. It subscribes to keyspace notifications, copies all
 /// keys, and then copies each key again that a notification names. A lost subscription means a new full copy.
 ///
-/// Flushes, functions and consumer groups change without a notification. The server's command statistics reveal them.
+/// Flushes, functions and consumer groups change without a notification. The follower detects those changes from the
+/// call counts in INFO commandstats.
 import A2Base
 import A2CRDT
 import A2NodeState

@@ -1,5 +1,5 @@
 /// Follows one primary as its replica: a full transfer if the primary cannot resume at the stored position, and then
-/// its stream of commands.
+/// its stream of commands. A primary that refuses PSYNC is left to `ScanFollower`.
 import A2Base
 import A2Commands
 import A2Execution
@@ -16,7 +16,7 @@ final class ShardFollower {
     private let writer: ShardWriter
     private var batch = CommandBatch()
     private var observer = WorkloadObserver()
-    /// The commands of the open transaction; nil outside of one.
+    /// The commands that `observe` has collected from the stream's current transaction; nil if there are none.
     private var observed: [[[UInt8]]]?
     private var owesAcknowledgement = false
 
@@ -203,7 +203,7 @@ final class ShardFollower {
     }
 
     /// Applies the first `count` commands of the batch in one transaction. `wholeCount` becomes the number of commands
-    /// up to the last boundary that was reached.
+    /// that succeeded up to the last boundary, which is the end of a single command or of a MULTI block.
     private func apply(_ count: Int, _ link: PrimaryLink, _ wholeCount: inout Int) throws(FollowFailure) {
         let bytes = batch.entries[count - 1].end
         try writer.transact { (position) throws(FollowFailure) in

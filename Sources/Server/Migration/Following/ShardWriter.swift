@@ -63,8 +63,8 @@ final class ShardWriter {
 
     // MARK: Transactions
 
-    /// Waits until this node may write and no long script runs. Such a script holds its partitions, and waiting for one
-    /// of them while holding the others would block those too.
+    /// Waits until this node has all partitions and may write, and no long script runs. Such a script holds its
+    /// partitions, and waiting for one of them while holding the others would block those too.
     private func awaitTurn() throws(FollowFailure) {
         while true {
             guard run.isActive else { throw .cancelled }
@@ -83,7 +83,7 @@ final class ShardWriter {
     }
 
     /// The failure if the partition is still moving to this node; otherwise nil. It is checked under the lock, because
-    /// the holding that `awaitTurn` has read may be that of an earlier order.
+    /// `awaitTurn` may have seen the partitions that this node held for an earlier `SourceOrder`.
     private static func move(of visit: PartitionVisit) -> FollowFailure? {
         visit.partition.pointee.phase.takesClients ? nil : .link("a partition is moving to this node")
     }
@@ -107,8 +107,8 @@ final class ShardWriter {
             throw error
         }
         positions.store(position, at: index, as: node.replica, client)
-        // After a crash the follower applies the rest of the stream again, so peers must not get these frames before
-        // they are on disk.
+        // Peers must not get these frames before they are on disk. After a crash the follower resumes at the position
+        // on its disk, so commands that a peer already had would be applied twice.
         let backlog = node.backlog
         backlog.log?.withhold(upTo: backlog.end + 1)
         client.commit()
@@ -206,9 +206,9 @@ final class ShardWriter {
         }
     }
 
-    /// Cancels the order if this cluster has keys that the source's would replace. REPLICAOF could count only the
-    /// partitions that this node had then. Once a position is stored, the keys are those of an earlier transfer, and do
-    /// not count.
+    /// Cancels the order if this cluster has keys that the source's would replace. The check of REPLICAOF itself
+    /// covered only the partitions that this node had at that time. Once a position is stored, the keys are those of an
+    /// earlier transfer, and do not count.
     private func withdrawOrderIfKeysExist() throws(FollowFailure) {
         client.begin()
         let keyCount = (0..<Slots.partitionCount).reduce(0) { sum, partition in
@@ -261,7 +261,7 @@ final class ShardWriter {
         if let failure { throw failure }
     }
 
-    /// Throws if this node cannot hold the key.
+    /// Throws if the key has a type or a database that a2 cannot store, or is not in the shard's slots.
     func check(_ item: RDBItem, _ reader: RDBReader, database: Int) throws(FollowFailure) {
         let name = reader.name
         var problem: String?

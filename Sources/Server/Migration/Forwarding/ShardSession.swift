@@ -1,7 +1,7 @@
 /// A client's session at one primary of the source.
 ///
-/// It uses the node's login, because a2 has checked the client's rights. Only the source can check what a script calls,
-/// so for a restricted user's script it logs in as that user.
+/// The session uses the node's login, because a2 has checked the client's rights. Only the source can check what a
+/// script calls, so for a restricted user's script the session logs in as that user.
 import A2Base
 import A2NodeState
 import A2RESP
@@ -48,8 +48,9 @@ final class ShardSession {
         steps.append(step)
     }
 
-    /// Sets the session's protocol, database and user to what the batch needs. The batch must not be pipelined behind
-    /// these commands, because it would run in another database or with other rights if one of them failed.
+    /// Sets the session's protocol, database and user to what the batch needs, and loads the batch's scripts. The batch
+    /// must not be pipelined behind these commands, because it would run in another database or with other rights if
+    /// one of them failed.
     func prepare(for batch: RemoteBatch, database wanted: Int) -> Readiness {
         if !link.isAwaitingReplies, let failure = finishSetup() { return failure }
         var changes: [(words: [[UInt8]], step: Step)] = []

@@ -22,10 +22,11 @@ struct SourceCall {
     /// The first argument of each script call: a script's text or hash, or the name of a function.
     private var scriptArguments: [[UInt8]] = []
     private var merge = ReplyMerge.single
-    /// For a scan: the shard of its cursor, and the one in which it continues.
+    /// For a scan: the shard of its cursor, and the shard that is scanned after that one; nil after the last.
     private var scan: (shard: Int, next: Int?)?
 
-    /// Builds the call for one piece of the batch. A call without keys goes to `usualShard`.
+    /// Builds the call for one piece of the batch. It goes to the shard of its key, channel or scan cursor, or to all
+    /// shards if its command concerns them all. Any other call goes to `usualShard`.
     init(piece: Int, of batch: RemoteBatch, primaries: [SourcePrimary], usualShard: Int, reader: inout BodyReader) {
         let body = batch.requestBody(of: [piece])
         self.piece = piece
@@ -55,7 +56,7 @@ struct SourceCall {
             selectedDatabase = arguments[1].databaseNumber ?? selectedDatabase
         }
         if flags.contains(.runsScript) { scriptArguments.append(commands[commands.count - 1][1]) }
-        // Any shard answers a query for its whole cluster.
+        // A transaction stays on one shard. So does a search command, which any shard answers for its whole cluster.
         if isTransaction || command.pointee.reach == .index { return }
         if case .everyHome(let rule) = command.pointee.spread {
             shards = Array(primaries.indices)

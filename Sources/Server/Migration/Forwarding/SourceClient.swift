@@ -13,7 +13,8 @@ final class SourceClient {
         case idle
         /// No command of the round has been sent: the migration holds clients, or the sessions are not ready.
         case waiting
-        /// A blocking XREAD learns the ends of its streams, so that it misses no entry if it has to wait again elsewhere.
+        /// The source is asked for the last id of each stream that a blocking XREAD reads from `$`. The ids replace
+        /// `$`, so that the command misses no entry if it is interrupted and sent again.
         case findingStreamEnds(SourceCall)
         /// The round has been sent. `places` has, for each shard of a call, the positions of the call's replies on that
         /// shard's link.
@@ -31,7 +32,7 @@ final class SourceClient {
     /// The session in which all of the client's watched keys are watched; nil if there is no watch, or it is lost.
     private var watch: ShardSession?
     private var unblocking: Unblocker.Attempt?
-    /// Since when the round has found no working link, and when it may try again.
+    /// The start of the time within which the round must find a working link, and the time of its next attempt.
     private var patienceStartMilliseconds: Int64 = 0
     private var retryMilliseconds: Int64 = 0
     /// The time at which the links that still owe replies are given up.
@@ -224,7 +225,7 @@ final class SourceClient {
     // MARK: Receiving
 
     /// Whether all replies of the round have arrived. With `unblocks` it also makes the source end a blocking command.
-    /// A round does not end before its CLIENT UNBLOCK is answered, which could otherwise hit the next command.
+    /// A round does not end before its CLIENT UNBLOCK is answered, because a late one could unblock the next command.
     private func haveRepliesArrived(unblocks: Bool, of batch: RemoteBatch, now: Int64) -> Bool {
         if let attempt = unblocking, now - attempt.firstMilliseconds > Self.unblockMillisecondsMax,
             batch.interruption != nil || attempt.isUnderWay
@@ -254,8 +255,8 @@ final class SourceClient {
         if sessions.values.contains(where: \.link.hasOverflowed) { return batch.noteOverflow(of: batch.pendingPieces) }
         var arrived: [Int: [[UInt8]]] = [:]
         var obstacle: String?
-        // Only unanswered reads after the round's last write are sent again. An earlier read would see a write that
-        // follows it.
+        // Only unanswered reads after the round's last write are sent again. A repeated earlier read could see the
+        // effect of a write that the client sent after it.
         let lastWrite = calls.last { batch.pieces[$0.call.piece].mayWrite }?.call.piece ?? -1
         for (call, places) in calls {
             let piece = batch.pieces[call.piece]
@@ -307,7 +308,8 @@ final class SourceClient {
         batch.fail(call.piece, with: .bytes(Array(reply.dropFirst().dropLast(2))))
     }
 
-    /// Reads the last ids of the streams of a blocking XREAD. Returns false while those replies have not arrived.
+    /// Replaces each `$` of a blocking XREAD with the last id that the source has reported for that stream. Returns
+    /// false while those replies have not arrived.
     private func takeStreamEnds(of call: SourceCall, _ batch: RemoteBatch) -> Bool {
         guard let link = sessions[call.shards[0]]?.link, link.failure == nil else { return true }
         if link.isAwaitingReplies { return false }

@@ -48,7 +48,7 @@ public final class SourceDestination: RemoteDestination {
         node.cluster.source.forwardingClients.add(change, ordering: .relaxed)
     }
 
-    /// Brings `migration` up to date.
+    /// Updates `migration` and the source's primaries from the node's state, and closes links to former primaries.
     public func adoptMigration(now: Int64) {
         defer {
             migration.isOverdue =

@@ -1,4 +1,4 @@
-/// One connection of an event loop to a primary of the source. No call waits, and replies stay in their encoding.
+/// One connection of an event loop to a primary of the source. No method blocks, and replies stay as RESP bytes.
 import A2Base
 import A2NodeState
 import A2OS

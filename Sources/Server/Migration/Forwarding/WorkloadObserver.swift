@@ -5,7 +5,7 @@ import A2NodeState
 
 public struct WorkloadObserver {
     private var watchedKeys: [[UInt8]] = []
-    /// The key that was last read as a whole. The removal of an element from it may take a job.
+    /// The key that was last read as a whole. A later removal of one of its elements counts as the use of a queue.
     private var rangeKey: [UInt8]?
 
     /// The outlines of the scripts whose calls were not observed, by the script's text or hash.
@@ -44,7 +44,7 @@ public struct WorkloadObserver {
                 if rule.readsValue { readKeys.formUnion(keys) }
                 if rule.writes, !readKeys.isDisjoint(with: keys) { kind = kind ?? .conditionalUpdate }
                 if scriptReads?.addCall(rule, keys: keys) == true { kind = kind ?? .dependentWrite }
-                // A key that is created and then incremented is the counter of a limiter.
+                // A key that is created and then incremented is the counter of a rate limiter, so it is not a lock.
                 if rule == .increments { uses.removeAll { $0.kind == .lock && $0.prefixes == keys } }
                 if let scriptText, command.pointee.flags.contains(.runsScript), command.pointee.flags.mayWrite {
                     if outlines.count > Self.outlinesMax { outlines = [:] }
@@ -114,7 +114,7 @@ extension ScriptReads {
 /// write is assumed to depend on the script's reads.
 private struct ScriptOutline {
     private(set) var kind: WorkloadSummary.Kind?
-    /// The keys that are quoted in its calls, or their beginnings.
+    /// The key names that are string literals in the script's calls. For a concatenated name, this is its prefix.
     private(set) var literalKeys: [[UInt8]] = []
 
     private static let literalKeysMax = 16

@@ -192,8 +192,8 @@ struct CollectionUpdate {
         return true
     }
 
-    /// Sends the group's last delivered id. As in a dump, it is put before the first undelivered entry: later entries
-    /// may be delivered twice, but none is lost.
+    /// Sends the group's last delivered id. As in a dump, the id is lowered to before the first undelivered entry:
+    /// later entries may be delivered twice, but none is lost.
     private func sendPosition(of group: GroupHandle) {
         let offer = group.offer(limit: 1, nil)
         let last = min(group.progress.lastDelivered(group.start), offer.entries.first?.id.previous ?? .max)

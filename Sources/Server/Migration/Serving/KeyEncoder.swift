@@ -12,7 +12,8 @@ import A2RDB
 
 final class KeyEncoder {
     let commands = ReplicaCommands()
-    /// A collection is sent whole if the receiver's copy has less than this left to live.
+    /// A collection is sent whole if the receiver's copy expires within this time, because that copy may be gone when
+    /// the changed elements arrive.
     var expiryMarginMilliseconds: Int64 = 0
     private(set) var hasDumpedFieldDeadlines = false
     private let node: Node

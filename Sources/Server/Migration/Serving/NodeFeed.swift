@@ -1,4 +1,4 @@
-/// All keys that a node's clients see, CRDT and strong alike, and then their changes.
+/// Reads all keys that a node's clients see, CRDT and strong alike, and then their changes, for a Redis server.
 import A2Base
 import A2CRDT
 import A2Commands

@@ -97,7 +97,8 @@ public final class ReplicaServer {
         }
     }
 
-    /// Call often. Once a second it keeps the link alive, and ends it if the replica's rights have been revoked.
+    /// Reads the replica's acknowledgements and keeps the link alive. Throws if the replica can no longer be served, as
+    /// when it needs a new dump or its user's rights have been revoked. Call often.
     private func check() throws(ReplicaFailure) {
         let node = host.node
         let now = SystemClock.monotonicMilliseconds
@@ -129,7 +130,7 @@ public final class ReplicaServer {
 
     // MARK: The dump
 
-    /// Writes the keys of the dump, without its header and end, to a temporary file. The header depends on the keys,
+    /// Writes the dump, without its header and checksum, to a temporary file. The header depends on the keys,
     /// and with a file a slow replica does not stretch the time in which changes accumulate.
     private func prepareDump() throws(ReplicaFailure) -> SpoolFile {
         let file = try ReplicaFailure.wrapping { try SpoolFile(in: host.spoolDirectory) }

@@ -1,8 +1,8 @@
 /// Reads the keys of strong keyspaces for a Redis replica.
 ///
 /// This node may have no copy of a keyspace, and an owner's copy has uncommitted writes. So the reader gets the batches of a
-/// `KeyCopier` from each owner. It is also a client of its own node, which learns from CLIENT TRACKING when a feed
-/// has something new.
+/// `KeyCopier` from each owner. The reader also connects to its own node as a client, to learn from CLIENT TRACKING
+/// when a keyspace has changed.
 import A2Base
 import A2Commands
 import A2Keyspace
@@ -78,7 +78,8 @@ final class StrongKeyReader {
     /// Makes `forEachChanged` ask every keyspace.
     func expectChanges() { for feed in feeds { feed.hasChanges = true } }
 
-    /// Keeps the feeds alive, and throws if a strong keyspace was created or dropped. Call often.
+    /// Keeps the feeds alive, and marks those for which CLIENT TRACKING has reported a change. Throws if a strong
+    /// keyspace was created or dropped. Call often.
     func check() throws(ReplicaFailure) {
         if host.node.cluster.keyspaces.generation != generation {
             let contents = host.node.cluster.keyspaces.contents
@@ -124,7 +125,7 @@ final class StrongKeyReader {
         }
     }
 
-    /// One batch of each keyspace that has changes.
+    /// Visits one batch of changed keys from each keyspace that has changes.
     func forEachChanged(_ visit: Visitor) throws(ReplicaFailure) {
         for feed in feeds where feed.hasChanges {
             feed.hasChanges = try !read(feed, visit) || !feed.request.missing.isEmpty

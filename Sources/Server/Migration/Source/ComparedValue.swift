@@ -84,8 +84,8 @@ public struct ComparedValue: Equatable {
             ? HyperLogLog.dense(bytes) : bytes
     }
 
-    /// The entries, the last id, and each group's position and pending entries. Writing the cells in the RDB format
-    /// and reading them again merges those of several regions.
+    /// A stream's entries, its last id, and each group's position and pending entries. The cells are written in the RDB
+    /// format and read again, which merges the cells that several regions have written.
     public static func elements(ofStream cells: [[UInt8]]) -> [[[UInt8]]] {
         var payload = ByteBuffer()
         RDBCollectionForm.append(.stream, parts: cells.count, to: &payload) { show in

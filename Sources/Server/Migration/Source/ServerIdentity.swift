@@ -1,4 +1,4 @@
-/// Recognizes a server: by its certificate, or by its INFO, whatever address has led to it.
+/// Verifies a Redis server's TLS certificate, and recognizes a server by the lines of its INFO.
 import A2Options
 import A2RESP
 import A2RESPClient

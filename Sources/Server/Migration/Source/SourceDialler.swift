@@ -65,7 +65,8 @@ struct SourceDialler: Sendable {
 
 extension Node {
     /// The most memory for one key of a source's dump, or for the replies that one connection holds. The data exists
-    /// twice while it is stored. The spare memory is no measure, because a dip would end the transfer.
+    /// twice while it is stored. The limit does not follow the spare memory, because a brief shortage would then end
+    /// the transfer.
     var sourceInputBytesMax: Int { max(memory.workingBytes / 2, RequestMemory.bytesMin) }
 }
 
@@ -78,8 +79,8 @@ extension Endpoint {
         return endpoint
     }
 
-    /// Asks the Sentinel at this address for the primary with this name. This endpoint's password is sent to the
-    /// Sentinel only if it demands one.
+    /// Asks the Sentinel at this address for the primary with this name. This endpoint's password is sent only if the
+    /// Sentinel demands one.
     public func primary(named name: String, isGivenUp: @escaping () -> Bool = { false }) throws(ClientError) -> Endpoint
     {
         var anonymous = self

@@ -18,7 +18,7 @@ struct IndexDefinition: Equatable {
         "ef_construction": "EF_CONSTRUCTION",
     ]
 
-    /// `info` may be in either protocol.
+    /// `info` is the reply of FT.INFO, in RESP2 or RESP3.
     init(name: [UInt8], info: ReplyValue) {
         self.name = name
         for entry in info["index_definition"]?.entries ?? [] {

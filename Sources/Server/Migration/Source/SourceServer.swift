@@ -1,8 +1,8 @@
 /// Closes a server of the source to writes and opens it again, and lists the clients that this would shut out.
 ///
-/// A primary that demands more replicas than it can have rejects every write, and keeps its data. The demand is the
-/// former one plus a million, so any node can restore the setting, also after a crash. An active replica of KeyDB
-/// ignores that demand, and is made read-only instead.
+/// A primary that demands more replicas than it can have rejects every write, and keeps its data. Closing adds a
+/// million to min-replicas-to-write, so any node can restore the former value, also after a crash. An active replica of
+/// KeyDB ignores that demand, and is made read-only instead.
 import A2NodeState
 import A2RESP
 import A2RESPClient
@@ -20,7 +20,7 @@ public struct SourceServer {
     private static let demand = "min-replicas-to-write"
     private static let lag = "min-replicas-max-lag"
     private static let readOnly = "replica-read-only"
-    /// For a server that refuses CONFIG: thirty days.
+    /// The length of the CLIENT PAUSE that closes a server which refuses CONFIG: thirty days.
     private static let lastingPauseMilliseconds = 30 * 86_400_000
     private static let ownNames = [SourceLink.clientName, SourceDialler.clientName, "a2-migrate", "a2-snapshot"]
 
@@ -72,7 +72,7 @@ public struct SourceServer {
         }
     }
 
-    /// Whether any database outside `databases`, which stays on this server, has keys or clients.
+    /// Whether any database that is not in `databases`, and so stays on this server, has keys or clients.
     func isShared(beside databases: DatabaseMap) throws(ClientError) -> Bool {
         if databases.isWhole { return false }
         let filled = try KeyFetcher(connection).keyCounts().map(\.database)

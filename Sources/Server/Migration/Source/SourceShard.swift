@@ -13,8 +13,8 @@ public struct SourceShard: Sendable {
     /// A hash of the slots, which identifies the shard across failovers.
     var name: String { String(slots.description.withBytes { crc32c($0) }, radix: 16) }
 
-    /// Asks any node of the source. Fails unless every slot has a primary and none is being moved, because a key that
-    /// moves between two shards can be missed by both readers.
+    /// Returns the source's shards, as the server `named` reports them. Fails unless every slot has a primary and none
+    /// is being moved, because a key that moves between two shards can be missed when each shard is read separately.
     public static func all(of named: Connection) throws(ClientError) -> [SourceShard] {
         let info = InfoText(try named.reply(to: .init(words: "INFO")).text ?? "")
         // An a2 node counts as a single shard, because it serves all keys even with cluster-enabled.

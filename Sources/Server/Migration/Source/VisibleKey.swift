@@ -11,7 +11,8 @@ public struct VisibleKey {
     public let deadline: Int64?
     /// The deadlines of hash fields that have one.
     public var fieldDeadlines: [[UInt8]: Int64]
-    /// A stream that Redis' format cannot hold exactly; see `GroupHandle.gapEntryCount`.
+    /// Whether the key is a stream whose consumer groups Redis' format cannot hold exactly; see
+    /// `GroupHandle.gapEntryCount`.
     public var hasGaps = false
 
     public init(

@@ -12,7 +12,8 @@ import A2OS
 import A2RESP
 import A2RESPClient
 
-/// The strings that the follower's threads have seen.
+/// The strings that the follower's threads have seen in the search module's records and commands. Each may name an
+/// alias or a dictionary.
 final class SearchNames: Sendable {
     struct State {
         var unexamined: [[UInt8]] = []
@@ -71,7 +72,8 @@ final class DefinitionCopier {
         dueMilliseconds = SystemClock.monotonicMilliseconds + Self.intervalMilliseconds
     }
 
-    /// Call once the source is closed and its stream has been read. Returns the differences that remain.
+    /// Copies the last changes, and returns a warning for each difference that remains. Call once the source is closed
+    /// and its stream has been read.
     func finish(_ names: SearchNames, _ connection: Connection) throws -> [String] {
         let (hasChanged, isComplete) = names.state.withLock { ($0.hasChanged, $0.isComplete) }
         if hasChanged || !isComplete { try copy(names, from: connection) }
@@ -103,7 +105,7 @@ final class DefinitionCopier {
         guard isSearchable else { return found }
         for index in source.copiable { found.indexes[index.name] = index.words }
         var examined = Set<Name>()
-        // In a dump, the words of a dictionary follow its name. They are too many to be examined too.
+        // In a dump, the words of a dictionary follow its name. Skip them, or each would cost two queries.
         var skipped = Set<[UInt8]>()
         for name in Self.sorted(copied.aliases.keys) + Self.sorted(copied.dictionaries.keys) + names {
             if skipped.remove(name) != nil || !examined.insert(name).inserted { continue }

@@ -278,7 +278,7 @@ final class MigrationDriver {
             visit.storedSource.note(order, isSwitched: false)
             visit.storedSource.store(position: "")
         }
-        // A cancellation has come too late, and must not end the forwarding.
+        // Discard any request to cancel the way back. It has come too late, and would cancel the forwarding instead.
         node.cluster.source.update(order) { $0.progress.request = nil }
         try record.enter(.forwarding)
         host.notice("switched back: \(order.address) has the data again")

@@ -1,5 +1,5 @@
-/// The strong keyspaces in the databases of a move. The follower writes only CRDT keys, so none exists while the cluster
-/// forwards, and the switch lets them adopt their keys.
+/// The strong keyspaces in the databases of a move. The follower writes only CRDT keys, so no such keyspace exists
+/// while the cluster forwards. The switch creates them, and they adopt their keys.
 import A2Base
 import A2Commands
 import A2Consensus
@@ -40,8 +40,8 @@ final class MigrationKeyspaces {
     /// Call once all members forward, so that no client uses them. Returns the reason why the follower cannot start
     /// yet, or nil.
     ///
-    /// Their keys are released, because after the way back the cluster has to keep a complete copy until the source has
-    /// sent its own. A keyspace of a failed switch has nothing that the source lacks, and is dropped.
+    /// An existing keyspace releases its keys, because after the way back the cluster has to keep a complete copy until
+    /// the source has sent its own. A keyspace of a failed switch has nothing that the source lacks, and is dropped.
     func makeRoom() throws -> String? {
         let live = entries
         let declared = host.node.cluster.keyspaces.contents.declared.filter(isMigrated)
@@ -142,7 +142,7 @@ final class MigrationKeyspaces {
 /// The conditions that a migration sets for a keyspace's conversion on this node.
 public enum ConversionTerms: Equatable {
     case none, refused
-    /// The conversion reports when it has copied its keys, and freezes only when it may.
+    /// The conversion reports when it has copied its keys, and does not freeze them while `mayFreeze` is false.
     case partOfSwitch(mayFreeze: Bool)
 }
 

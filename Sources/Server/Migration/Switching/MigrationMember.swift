@@ -1,5 +1,5 @@
 /// Every node's part in a move: it finds the source's primaries for the event loops, passes the source's messages to
-/// local subscribers, and votes for each phase. Only the votes depend on the node that follows the source.
+/// local subscribers, and votes for each phase. The node that follows the source also runs `MigrationDriver`.
 import A2Backlog
 import A2Base
 import A2Commands

@@ -1,4 +1,4 @@
-/// Copies the moved databases back to the source while clients write them.
+/// Copies the moved databases back to the source while clients keep writing to them in this cluster.
 ///
 /// It sends `KeyEncoder`'s commands as an ordinary client. Unlike replication, that works for single databases, for a
 /// Redis Cluster, and under a Sentinel, which would promote another server if the primary became a replica.
@@ -71,7 +71,7 @@ final class ReturnCopier {
 
     deinit { host.node.listeners.replicas.remove(feed) }
 
-    /// Replaces the source's keys.
+    /// Empties the moved databases at the source, and then copies the definitions and all keys to it.
     func copyAll(progress: (_ keyCount: Int) throws -> Void) throws {
         try searchFieldDeadlines { try progress(0) }
         for connection in connections { try empty(connection) }
@@ -87,8 +87,8 @@ final class ReturnCopier {
         try progress(keyCount)
     }
 
-    /// Throws if a hash has deadlines that the source cannot hold. This walks all keys once more, so that the source
-    /// still has its data when the way back is refused.
+    /// Throws if a hash has deadlines that the source cannot hold. This is a separate walk over all keys before the
+    /// source is emptied, so that the source still has its data if the way back is refused.
     private func searchFieldDeadlines(pause: () throws -> Void) throws {
         guard withoutFieldDeadlines != nil else { return }
         let walk = try NodeFeed(
@@ -271,7 +271,7 @@ final class ReturnCopier {
     }
 
     private func flush() throws {
-        // A field may have got its deadline since the search.
+        // A hash field may have got a deadline since `searchFieldDeadlines` ran.
         try requireNoFieldDeadlines()
         unflushedBytes = 0
         for connection in connections {

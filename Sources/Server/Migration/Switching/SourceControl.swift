@@ -1,4 +1,4 @@
-/// Connections to all servers of the source, opened before a switch holds any client.
+/// Closes all servers of the source to writes, and opens them again. It connects before a switch holds any client.
 import A2NodeState
 import A2RESPClient
 
@@ -72,7 +72,7 @@ final class SourceControl {
             return warnings.append(
                 "the source stays open for its other databases: let no client return to the moved ones")
         }
-        // The replicas come first, so that no failover opens the source again.
+        // Close the replicas first, or a failover could promote one that still accepts writes.
         for replica in replicas where (try? replica.close()) != true { warn(ofReplica: replica.connection.endpoint) }
         for replica in replicas { _ = try? replica.persist() }
         for server in writers {

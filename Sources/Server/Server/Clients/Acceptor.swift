@@ -1,4 +1,4 @@
-/// Accepting connections: the first loop accepts, and hands each to the loop with the fewest clients.
+/// Accepts or refuses connections on the first loop, and hands the accepted ones to the loop with the fewest clients.
 ///
 /// Only one loop at a time can be in a sync of the log. If the first hangs there, the second accepts in its place.
 import A2Base
@@ -22,8 +22,8 @@ struct Acceptor {
     static var firstToken: UInt64 { .max - 64 }
     /// Limited, so that a flood of connections does not stall the turn.
     private static let acceptsPerTurnMax = 128
-    /// How many connections of probes are allowed beyond maxclients, so that a liveness probe does not restart a node
-    /// for being full.
+    /// How many HTTP connections are allowed beyond maxclients and the reserved places, so that a liveness probe does
+    /// not restart a node for being full.
     private static let probesMax = 8
 
     init(_ sockets: ClientSockets, listeners: [Int32]) {

@@ -75,7 +75,8 @@ struct Batch: ~Copyable {
                 connection.pointee.closesAfterReply = true
                 return
             case .largeBulk:
-                // The batch is finished, so parse again to get offsets relative to the new start.
+                // The finished batch was removed from the query buffer, so `startBlock` parses again to get new
+                // offsets.
                 guard startBlock(connection, loop) else { return }
             }
         }
@@ -208,8 +209,8 @@ struct Batch: ~Copyable {
         let partition = prepared[index].partition
         guard partition >= 0, index == 0 || prepared[index].hash != prepared[index - 1].hash else { return }
         let locks = loop.shared.locks
-        // Finding the entry reads the table, which another thread may be replacing, so skip the prefetch if it is
-        // locked.
+        // Finding the entry reads the table, which another thread may be replacing, so skip the prefetch if the
+        // partition is locked.
         guard locks.tryAcquire(partition) else { return }
         loop.node.partitions[partition].prefetchEntry(database: database, hash: prepared[index].hash)
         locks.release(partition)

@@ -31,7 +31,8 @@ struct BoundListeners: Sendable {
     /// Moves the listeners to the addresses and ports of `new`. If that fails, it tries to listen as before, and
     /// returns the error. The former descriptors are shut down, and the caller must close them.
     mutating func move(to new: Settings) -> SystemError? {
-        // The old and the new addresses may overlap. This frees the port, while the accepting loop still has the descriptor.
+        // Free the ports first, because the old and the new addresses may overlap. The descriptors are only shut down,
+        // not closed, because the accepting loop still uses them.
         for descriptor in descriptors { Socket.shutdown(descriptor) }
         descriptors = []
         do {
@@ -81,7 +82,7 @@ struct BoundListeners: Sendable {
 }
 
 extension ProcessState {
-    /// CONFIG SET of `bind` or `port`. Connected clients stay.
+    /// Moves the listeners for a CONFIG SET of `bind` or `port`. Connected clients stay connected.
     func moveListeners(to settings: Settings, because option: Option) -> ChangeError? {
         let failure = bound.withLock { bound -> SystemError? in
             let former = bound?.descriptors ?? []

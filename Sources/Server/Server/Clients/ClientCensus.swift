@@ -22,7 +22,8 @@ struct ClientCensus {
 
     private static let ticksPerRound = 10
 
-    /// Measures the next connections, and publishes the counters at the end of a round. Idle ones give their buffers back.
+    /// Measures the next connections, and publishes the counters at the end of a round. It also shrinks the query
+    /// buffers of idle connections.
     mutating func step(
         _ connections: ConnectionTable, _ counters: LoopCounters, _ waits: WaitMeter, isCrowded: Bool,
         nowMilliseconds now: Int64
@@ -39,8 +40,8 @@ struct ClientCensus {
                 bytes += connection.pointee.memoryBytes
                 if let wait = waits.wait(of: connection) { oldestWait = wait.merged(with: oldestWait) }
                 if connection.pointee.unreadSinceMilliseconds != 0 { noteStuck(connection) }
-                // Leaked connections show as young ones: an ordinary connection is closed at once, or is as old as its
-                // application.
+                // Count the origins of connections that are between two seconds and a minute old, to find a leak. An
+                // ordinary connection is closed at once, or is as old as its application.
                 let isYoung = 2000..<60_000 ~= now - connection.pointee.createdMilliseconds
                 if isCrowded || isYoung && now - growthMilliseconds < 60_000 {
                     origins.add(ClientOrigin(connection.session.pointee))

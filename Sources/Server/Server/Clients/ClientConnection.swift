@@ -20,7 +20,7 @@ struct ClientConnection: ~Copyable {
     private(set) var clientProtocol: (any ProtocolDriver)?
     /// Takes over the socket when the loop has dropped the connection.
     var successor: ((Int32, TLSStream?) -> Void)?
-    /// Nil unless this stands for a `ReplicationClient`.
+    /// Nil unless this value only describes a `ReplicationClient` for CLIENT LIST and CLIENT KILL.
     var replicationType: ClientType?
     /// Nil unless the client came through the Sentinel port.
     var sentinel: SentinelClient?
@@ -65,11 +65,11 @@ struct ClientConnection: ~Copyable {
     var routedGeneration: UInt64 = 0
     /// Since when the pending output has exceeded the soft limit; 0 while it does not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
-    /// Since when its socket has taken none of the pending output; 0 otherwise.
+    /// The time since which the socket has taken none of the pending output; 0 while the client is reading.
     var unreadSinceMilliseconds: Int64 = 0
     private(set) var suspension: Suspension?
-    /// `isSuspended` and `waitTraits` are derived from `suspension`. They are cached, because reading it retains and
-    /// releases.
+    /// `isSuspended` and `waitTraits` are derived from `suspension`. They are cached, because reading `suspension`
+    /// retains and releases its payload.
     private(set) var isSuspended = false
     private(set) var waitTraits = Suspension.Traits()
     /// The connection's index in the `Scheduler`'s heap of deadlines; nil without a deadline.
@@ -110,7 +110,7 @@ struct ClientConnection: ~Copyable {
     /// The connection's replies are waiting for the disk. Nothing more is read or run until they are sent; otherwise a
     /// client that keeps sending would keep advancing the position and never get a reply.
     var isAwaitingSync = false
-    /// The connection's next requests run once its replies have been sent.
+    /// The connection's next requests wait until enough of its replies have been sent.
     var isBackpressured = false
     /// The connection became ready to run while its replies were awaiting sync.
     var runsOnceSent = false
@@ -200,7 +200,8 @@ struct ClientConnection: ~Copyable {
         // A local copy, for ThreadSanitizer: see the shorthands below.
         let reply = reply
         for writer in [reply, output] { writer.pointee.removeAll { ReplyWriter.release($0) } }
-        // The rest of a reply may still be appended. The client would take it for the reply to an earlier command.
+        // Keep later output from being sent. The rest of a reply may still be appended, and the client would take it
+        // for the reply to an earlier command.
         reply.pointee.markOverflowed()
         unwantedReplies = nil
         quorum?.mark = nil
@@ -226,7 +227,7 @@ struct ClientConnection: ~Copyable {
         session.pointee.isMonitor || session.pointee.isSubscribed ? limits.pubsub : limits.normal
     }
 
-    /// Only for the `Scheduler`.
+    /// Only the `Scheduler` may call this, because its lists of waiting clients must match the suspension.
     mutating func setSuspension(_ suspension: Suspension?) {
         self.suspension = suspension
         isSuspended = suspension != nil
@@ -265,8 +266,8 @@ struct ClientConnection: ~Copyable {
     }
 }
 
-/// Shorthands, and the only form that compiles under ThreadSanitizer, where the compiler crashes on a mutation through
-/// a stored pointer of a noncopyable struct.
+/// Shorthands for a connection's pointers. A build with ThreadSanitizer needs them, because there the compiler crashes
+/// on a mutation through a stored pointer of a noncopyable struct.
 extension UnsafeMutablePointer<ClientConnection> {
     init(allocating connection: consuming ClientConnection) {
         self = .allocate(capacity: 1)

@@ -7,7 +7,7 @@ import A2RESP
 
 extension ClientConnection {
     func matches(_ filter: ClientFilter, asker: UInt64, nowMilliseconds: Int64) -> Bool {
-        // Such a connection is closed at the end of this turn.
+        // Leave out a connection that will be closed at the end of this turn.
         if closesAfterReply, !output.pointee.hasOutput { return false }
         if filter.skipsCaller, session.pointee.id == asker { return false }
         for condition in filter.conditions where !meets(condition, nowMilliseconds) { return false }

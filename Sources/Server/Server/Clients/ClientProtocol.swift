@@ -32,12 +32,13 @@ enum ProtocolWork {
     case hosted(HostedClient)
 }
 
-/// Runs one command at a time. The loop sends `output` before it asks for another.
+/// A protocol whose commands the loop runs one at a time. The loop sends `output` before it asks for another command.
 protocol ClientProtocol: ProtocolDriver {
     /// The connection is to be closed once `output` is sent.
     var hasEnded: Bool { get }
 
-    /// Consumes input and returns the commands that have not run. The first stays the same until `advance`.
+    /// Consumes input and returns the commands that have not run. The first command stays in the queue until `advance`
+    /// removes it.
     func decode(_ input: inout ByteBuffer) -> CommandQueue
     func advance()
     /// The loop has run all that it can for now.
@@ -55,7 +56,7 @@ extension ClientProtocol {
 }
 
 extension EventLoop {
-    /// The counterpart of `Batch.execute`.
+    /// Runs the pending work of a connection that does not speak RESP, as `Batch.execute` does for one that does.
     func execute(_ work: ProtocolWork, _ connection: UnsafeMutablePointer<ClientConnection>) {
         switch work {
         case .commands(let clientProtocol):

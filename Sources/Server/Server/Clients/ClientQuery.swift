@@ -42,7 +42,8 @@ final class ClientQuery: Sendable {
         if let complete { reply.complete(closing: complete.killsAsker) { write(complete, to: &$0) } }
     }
 
-    /// One loop answers for the links that have threads of their own.
+    /// Lists or kills the links to Redis replicas and primaries, which belong to no loop. Only the first loop calls
+    /// this.
     func answer(for links: ReplicationClients, nowMilliseconds now: Int64) -> Answer {
         var answer = Answer()
         for link in links.all {

@@ -102,7 +102,8 @@ extension ClientSockets {
         return (got, wanted)
     }
 
-    /// The peer has closed its side, or the connection broke. What it sent before is still executed.
+    /// Handles the end of the client's input. If the client has closed its side, what it sent before is still executed.
+    /// If the connection broke, it is aborted.
     private func end(_ connection: UnsafeMutablePointer<ClientConnection>, _ result: Int) {
         connection.pointee.hasEnded = true
         if case .peers = connection.pointee.suspension { connection.pointee.closesAfterReply = true }

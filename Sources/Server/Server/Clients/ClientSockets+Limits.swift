@@ -34,8 +34,8 @@ extension ClientSockets {
         scheduler.endBackpressure(connection)
     }
 
-    /// Checks an incomplete request. If it cannot be read to its end the client is closed, because the start of its
-    /// next request is unknown.
+    /// Checks an incomplete request against client-query-buffer-limit and the available memory. A client whose request
+    /// exceeds either is closed, because the start of its next request is unknown.
     @inline(__always)
     func checkUnfinished(_ connection: UnsafeMutablePointer<ClientConnection>) {
         if connection.pointee.query.count >= Self.unfinishedBytesMin { checkLongUnfinished(connection) }
@@ -132,8 +132,8 @@ extension ClientSockets {
     /// hold little, or no other client holds any. Each client may have one large reply, so their sum needs a limit.
     @inline(never)
     private func closeSlowestReader() {
-        // The memory may be that of unfinished requests, or of another loop's clients. A buffer counts in full, although
-        // the kernel may have taken most of it.
+        // Consider only clients with unsent replies, because the excess may instead come from unfinished requests, or
+        // from another loop's clients. A buffer counts in full, although the kernel may have taken most of it.
         let readers = connections.slots.lazy.compactMap { $0 }.filter {
             $0.pointee.unsentBytes > 0 && !self.scheduler.isClosing($0)
         }

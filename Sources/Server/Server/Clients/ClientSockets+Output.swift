@@ -1,4 +1,4 @@
-/// Writes replies: one send per connection and turn. The remainder waits until the socket is writable.
+/// Sends replies and push messages, and holds back those that must wait for the disk or for room in the socket.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -29,7 +29,8 @@ extension ClientSockets {
         }
     }
 
-    /// Sends the short replies. `flush` then finds the output empty, or deals with the rest and with errors.
+    /// Sends the short replies of the scheduled connections in one `TransferBatch`. `flush` then finds the output
+    /// empty, or deals with the rest and with errors.
     private func beginSending(in transfers: TransferBatch) {
         for slot in scheduler.scheduled {
             guard let connection = connections[slot], connection.pointee.hasPlainSocket,
@@ -200,8 +201,9 @@ extension ClientSockets {
         push(to: connection.slot) { $0.buffer.append(bytes) }
     }
 
-    /// Sends a burst before it has ended, so that the buffers of all subscribers need not hold it at once. The output of
-    /// `running`, whose commands the loop is executing, is not ready yet.
+    /// Sends the push messages collected so far once they exceed `pushedBytesMax`, so that the buffers of all
+    /// subscribers need not hold a whole burst at once. The output of `running`, whose commands the loop is executing,
+    /// is not ready yet.
     func sendPushedIfDue(except running: UnsafeMutablePointer<ClientConnection>?) {
         guard pushedBytes > Self.pushedBytesMax else { return }
         pushedBytes = 0

@@ -44,7 +44,8 @@ extension ClientSockets {
         return true
     }
 
-    /// Whether the client is suspended. It need not queue for memory, because it is read again when it resumes.
+    /// Whether the client is suspended, and not under backpressure. Such a client need not queue for memory, because it
+    /// is read again when it resumes.
     private func isHeld(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         connection.pointee.isSuspended && !connection.pointee.isBackpressured
     }

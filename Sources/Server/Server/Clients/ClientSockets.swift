@@ -25,7 +25,7 @@ final class ClientSockets {
     var syncsBeforeReply = false
     var hasClientOverSoftLimit = false
     var uploads = UploadQueue()
-    /// An empty buffer above this size is freed. It is lower while there are too many clients for the memory.
+    /// An empty buffer above this size is shrunk. The size is lower while there are too many clients for the memory.
     private(set) var keptBytesMax = ClientConnection.uncountedBytes
     /// The bytes of messages that subscribers have got since their sockets were last written.
     var pushedBytes = 0
@@ -75,7 +75,7 @@ final class ClientSockets {
         let address = Socket.peerAddress(descriptor)
         var session = Session(id: client, isAuthenticated: false)
         let localAddress = Socket.localAddress(descriptor)
-        // A Unix socket has port 0, as every port that is not configured has.
+        // A port that is not configured is 0, and must not match a Unix socket, whose address also has the port 0.
         func isOn(_ port: Int) -> Bool { port != 0 && localAddress.hasSuffix(":\(port)") }
         let isSentinel = isOn(limits.sentinelPort)
         if isSentinel { session.user = node.users.observer } else { session.begin(on: node) }
@@ -122,7 +122,8 @@ final class ClientSockets {
         }
     }
 
-    /// Frees a connection that nothing else in the loop knows any more.
+    /// Removes a connection from the poller, the scheduler and the counts, and frees it. `EventLoop.close` has already
+    /// ended its subscriptions and waits.
     func remove(_ connection: UnsafeMutablePointer<ClientConnection>, _ poller: borrowing Poller) {
         if connection.pointee.isInLoginPool { logins.remove(connection) }
         let client = connection.session.pointee.id
@@ -166,7 +167,7 @@ final class ClientSockets {
         guard case let bytes = isShort ? 4096 : usualBytes, exchange(&keptBytesMax, with: bytes) != bytes else {
             return
         }
-        // An idle client has two buffers, and some memory of its own.
+        // The factor of three allows for an idle client's two buffers and its other state.
         node.memory.uncountedClientBytes.store(min(3 * bytes, usualBytes), ordering: .relaxed)
     }
 

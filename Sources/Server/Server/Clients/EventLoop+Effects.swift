@@ -11,7 +11,7 @@ import A2Remote
 import Synchronization
 
 extension EventLoop {
-    /// Whether every command must take the slow path, because a client monitors or some commands may have to wait.
+    /// Whether every command must take the slow path, because a client runs MONITOR or some commands may have to wait.
     @inline(__always)
     var isWatched: Bool {
         shared.monitorCount.load(ordering: .relaxed) > 0 || shared.pausedUntil.load(ordering: .relaxed) > 0
@@ -100,7 +100,8 @@ extension EventLoop {
         return true
     }
 
-    /// Nil if the command has to wait for other copies, and be routed again.
+    /// Passes a routed command to the client's `QuorumClient`. Returns the route to follow, or nil if the command has
+    /// to wait for other copies and be routed again.
     private func executeWithQuorum(
         _ route: Route, command: Command.Reference?, arguments: Arguments,
         connection: UnsafeMutablePointer<ClientConnection>
@@ -228,7 +229,7 @@ extension EventLoop {
 
     // MARK: Keyspace scans
 
-    /// Small scans finish at once; the others keep their arguments and continue between turns.
+    /// Starts a scan. A small one finishes at once; any other suspends its client, and continues in later turns.
     private func start(
         _ walk: Walk, command: Command.Reference, arguments: Arguments,
         connection: UnsafeMutablePointer<ClientConnection>
@@ -262,7 +263,7 @@ extension EventLoop {
         connection.pointee.query = input
     }
 
-    /// One slice of at most a millisecond. Returns whether the walk is done.
+    /// Advances the walk for about a millisecond, or until it needs values from the tier. Returns whether it is done.
     private func advance(_ walk: Walk, of connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         let deadline = monotonicMicroseconds + 800
         repeat {

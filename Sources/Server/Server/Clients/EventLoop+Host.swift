@@ -1,4 +1,4 @@
-/// Commands' requests to the process: other clients, pausing, monitors, timers and shutdown.
+/// Serves the requests that commands make to the process (`HostRequest`), and the messages in the loop's mailbox.
 import A2Base
 import A2Commands
 import A2Execution

@@ -12,7 +12,8 @@ extension EventLoop {
         let until = steadyMilliseconds + wait.milliseconds
         let suspension = Suspension.tokens(command, changeCount: wait.changeCount, untilMilliseconds: until)
         scheduler.suspend(connection, for: suspension, untilMilliseconds: until)
-        // The peer thread did not notify this loop of events from before the client was registered as waiting.
+        // Retry at once if the quotas have changed meanwhile, because the peer thread notifies this loop only of
+        // changes after the client was registered as waiting.
         if node.quotas.changeCount.load(ordering: .sequentiallyConsistent) != wait.changeCount {
             scheduler.suspend(connection, for: suspension, untilMilliseconds: steadyMilliseconds)
         }

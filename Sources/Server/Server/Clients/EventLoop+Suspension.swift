@@ -54,7 +54,7 @@ extension EventLoop {
         return true
     }
 
-    /// The client has disconnected, so nothing must be popped for it any more.
+    /// Ends the blocking command of a client that has disconnected, so that no element is popped for it.
     func abandonWait(_ connection: UnsafeMutablePointer<ClientConnection>) {
         switch connection.pointee.suspension {
         case .keys(let waiter): withdraw(waiter)

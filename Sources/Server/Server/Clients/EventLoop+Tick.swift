@@ -1,4 +1,4 @@
-/// The tick, ten times a second: timers, idle clients, and background work on this loop's share of the partitions.
+/// The tick, ten times a second: timers, idle clients, statistics, and the start of the next round of `Upkeep`.
 import A2Backlog
 import A2Base
 import A2Commands

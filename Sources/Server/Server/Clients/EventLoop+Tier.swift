@@ -65,7 +65,7 @@ extension EventLoop {
         if let request = connection.pointee.coldReads.wanted.take() {
             connection.pointee.coldReads.fetch = beginFetch(request, for: connection)
             connection.pointee.coldReads.hasWaited = true
-            // Values that are read repeatedly stay in memory.
+            // Spill other values if memory is short, because values that are read repeatedly stay in memory.
             return executor.spillIfPressed()
         }
         // Keep the fetch while its command has not run: the command may still be waiting for something else.

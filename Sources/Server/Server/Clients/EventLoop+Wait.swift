@@ -61,7 +61,7 @@ extension EventLoop {
         scheduler.suspend(connection, for: .peers(wait), untilMilliseconds: until)
         // Wakes the peer thread, because the peers acknowledge at once only if it asks them to.
         shared.peers.wakeUp.signal()
-        // The peer thread did not notify this loop of acknowledgements from before the client began waiting.
+        // Check again, because the peer thread does not report acknowledgements from before the client began waiting.
         review(connection, isOverdue: false)
     }
 }

@@ -2,8 +2,8 @@
 ///
 /// A turn (one iteration) reads every ready socket, executes what arrived, and only then sends the replies. A turn's
 /// work thus shares warm caches, and no client waits for another client's send. Between turns the loop runs slices of
-/// scans and of its partitions' background work. Nothing here may block, except for the log sync that its clients are
-/// waiting for; see `LogPump`.
+/// scans and of its partitions' background work. The loop waits for the disk only in a log sync that its clients are
+/// waiting for (see `LogPump`), and when a command needs a value from the tier that was not fetched in advance.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -44,7 +44,7 @@ final class EventLoop {
     var caches: ClientCaches
     /// Client writes wait in this turn, because of the log, the tier, `WriteThrottle` or memory pressure.
     var holdsWrites = false
-    /// Memory pressure is the only reason for `holdsWrites`, so eviction continues.
+    /// Whether memory pressure is the only reason for `holdsWrites`. Eviction then continues.
     private var awaitsOnlyMemory = false
     let hasTier: Bool
     /// The end of the `WriteThrottle` pause that this loop last saw; `.max` if there is none.
@@ -158,9 +158,9 @@ final class EventLoop {
         if node.listeners.interest.hasNews || node.quotas.hasCalls { shared.peers.wakeUp.signal() }
     }
 
-    /// While replies wait for the disk, nothing that arrives can be answered before them. So input is left to
-    /// accumulate for one turn and one sync (group commit), unless that takes long or a client must learn that the
-    /// disk is full.
+    /// Waits for events, and returns their number. While replies wait for the disk, nothing that arrives can be
+    /// answered before them. So input is left to accumulate for one turn and one sync (group commit), unless that takes
+    /// long or a client must learn that the disk is full.
     private func awaitEvents() -> Int {
         let pause = waitMilliseconds
         if scheduler.awaitingSync.isEmpty || !sockets.syncsBeforeReply || pause == 0 || node.diskGate != nil {
@@ -220,7 +220,7 @@ final class EventLoop {
 
     private func takeEvents(count: Int, in transfers: TransferBatch) {
         for position in 0..<count where !sockets.addReceive(for: poller[position], to: transfers) {
-            // The event may close a connection of the batch, or move its buffer.
+            // Finish the batched reads first, because the event may close one of their connections, or move its buffer.
             finishReceives(transfers)
             take(poller[position])
         }
@@ -274,7 +274,8 @@ final class EventLoop {
         for connection in unsent.compactMap({ connections[$0] }) { scheduler.schedule(connection) }
     }
 
-    /// Executes the complete requests on every ready connection. If their replies take too much memory, it sends those first.
+    /// Executes the complete requests on every ready connection. It stops early if the clients use too much memory, so
+    /// that replies are sent before the remaining connections run.
     @inline(__always)
     func executeReady() {
         scheduler.takeReady { slot in

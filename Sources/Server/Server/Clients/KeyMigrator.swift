@@ -95,7 +95,8 @@ final class KeyMigrator: Sendable {
         return outcome
     }
 
-    /// A kept connection is used only if it still answers, and its password is still valid.
+    /// Connects to the target and selects the database. An idle connection is reused only if it still answers, and its
+    /// password is still valid.
     private func connect(_ request: KeyMigrationRequest, _ settings: Settings) throws(ClientError)
         -> Connection
     {

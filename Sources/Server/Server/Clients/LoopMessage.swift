@@ -16,11 +16,11 @@ enum LoopMessage: Sendable {
     case ownerCall(OwnerCall, reply: Mailbox<[UInt8]?>)
     /// Add this loop's clients to the answer.
     case query(ClientQuery)
-    /// See `PendingReply.complete`.
+    /// The bytes of a completed `PendingReply`. With `closes`, the client is closed after they are sent.
     case reply(PendingReply, bytes: [UInt8], closes: Bool)
     /// A line for this loop's MONITOR clients.
     case monitorLine([UInt8])
-    /// Clients suspended by CLIENT PAUSE may continue.
+    /// Route again the commands that wait for admission, as after CLIENT UNPAUSE.
     case resumePaused
     /// The limits have changed: read them again.
     case reloadLimits
@@ -41,7 +41,7 @@ enum LoopMessage: Sendable {
     case scriptEnded(ScriptJob)
     /// Replies, routes and answers of the strong keyspaces.
     case strong([ConsensusEvent])
-    /// A link for forwarded commands, and the nodes with which such links may exist.
+    /// A new link for forwarded commands. `peers`, below, names the nodes with which such links may exist.
     case link(DirectLink)
     case peers(DirectPeers)
     /// A request to change the strong keyspaces. It goes to the first loop, which keeps their catalog.

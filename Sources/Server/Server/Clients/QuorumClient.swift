@@ -17,7 +17,7 @@ final class QuorumClient {
         let partitions: PartitionSet
         /// False under CLIENT REPLY OFF and SKIP.
         let isAnswered: Bool
-        /// The place of its reply among the kept ones.
+        /// The offset in `QuorumClient.reply` at which the write's reply begins.
         let start: Int
         var end = 0
     }
@@ -40,8 +40,8 @@ final class QuorumClient {
     private let scheduler: Scheduler
     private let shared: ProcessState
     private var timeoutMilliseconds: Int64 = 0
-    /// The consistency of the client's current command. A change discards the latest catch-up, which was made for
-    /// another.
+    /// The consistency of the client's current command. A change discards the latest catch-up, which was made for the
+    /// former consistency.
     var consistency = Consistency.quorum { didSet { if consistency != oldValue { lastCommand = 0 } } }
     private var stage = Stage.idle
     /// The outcome of the latest catch-up. `lastCommand` is the `ClientConnection.commandCount` after the last command
@@ -137,7 +137,7 @@ final class QuorumClient {
 
     /// Call after every command of the client. `start` is where its reply begins.
     func finishCommand(_ route: Route, since start: ReplyWriter.Mark, isAnswered: Bool) {
-        // The commands after a wait have to see what has happened meanwhile.
+        // Discard the catch-up if the client waits, because its next commands must see the writes made during the wait.
         if connection.pointee.isSuspended { lastCommand = 0 }
         var write: Write?
         // `openBatch` is set if a script without KEYS has touched a strong key, and is being forwarded to that

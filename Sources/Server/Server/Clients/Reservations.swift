@@ -1,7 +1,7 @@
 /// Partitions that another thread locks for a long time: for a script, a large copy, or a peer's state.
 ///
-/// That thread notifies the loops first. A loop then suspends the commands that need these partitions and serves all
-/// others, instead of blocking on a lock with all its clients.
+/// That thread notifies the loops before it locks them. A loop then suspends the commands that need these partitions
+/// and serves all others, instead of blocking on a lock with all its clients.
 import A2Base
 import A2Commands
 import A2Execution

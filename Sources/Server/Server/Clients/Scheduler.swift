@@ -1,6 +1,7 @@
-/// Knows which of a loop's connections need what next, and which ones wait. The loop does the work.
+/// Lists a loop's connections by the work that each needs next, and keeps the suspended ones with their deadlines.
 ///
-/// The lists hold slots of the `ConnectionTable`. A connection's flags keep it from being listed twice.
+/// The lists hold slots of the `ConnectionTable`. A connection's flags keep it from being listed twice in `ready`,
+/// `scheduled` or `pushed`.
 import A2Base
 import A2NodeState
 import Synchronization
@@ -32,7 +33,8 @@ final class Scheduler {
     private var deadlines = DeadlineHeap()
     private let counters: LoopCounters
 
-    /// A send takes about 4 µs. The loop sends to this many listeners, and then serves its other clients again.
+    /// A send takes about 4 µs. The loop sends push messages to this many clients, and then serves its other clients
+    /// again.
     private static var pushesPerTurnMax: Int { 256 }
 
     init(_ counters: LoopCounters, waits: WaitMeter) {
@@ -166,7 +168,7 @@ final class Scheduler {
 
     // MARK: Waiting
 
-    /// Replaces an earlier suspension of the same command.
+    /// Suspends the connection, with a deadline if one is given. This replaces an earlier suspension and its deadline.
     func suspend(
         _ connection: UnsafeMutablePointer<ClientConnection>, for suspension: Suspension,
         untilMilliseconds: Int64 = .max
@@ -194,7 +196,7 @@ final class Scheduler {
         counters.clientsWaiting.store(slots(awaiting: .peersAnswered).count, ordering: .sequentiallyConsistent)
     }
 
-    /// In the order in which they began to wait.
+    /// The connections that wait for this trigger, in the order in which they began to wait.
     func slots(awaiting trigger: Suspension.Trigger) -> [Int] { waiting[trigger.rawValue] }
 
     @inline(__always)

@@ -7,7 +7,7 @@ import Synchronization
 class SocketlessClient {
     /// Always empty.
     let output = UnsafeMutablePointer<ReplyWriter>.allocate(capacity: 1)
-    /// Has to be attached to the loop, which frees it after `close`.
+    /// The client's connection. The creator has to attach it to the loop, which frees it after `close`.
     let connection: UnsafeMutablePointer<ClientConnection>
     private(set) var isClosed = false
 

@@ -22,7 +22,7 @@ enum Suspension {
     case timer
     /// BLPOP and the other blocking commands.
     case keys(Waiter)
-    /// Peers have not acknowledged enough.
+    /// WAIT or WAITAOF: too few peers have acknowledged the earlier writes, or these are not on disk yet.
     case peers(PeerWait)
     /// A2.AWAIT: writes of other nodes have not arrived.
     case visibility(VisibilityWait, untilMilliseconds: Int64)

@@ -11,7 +11,7 @@ import A2OS
 
 struct Upkeep {
     private(set) var nextTickMilliseconds: Int64 = 0
-    /// Work is left from the last tick. The loop continues it between turns, for up to a quarter of the time.
+    /// Work is left from the last tick. The loop continues it between turns, until the tick's budget is used up.
     private(set) var isBehind = false
     private let loopIndex: Int
     private let loopCount: Int
@@ -29,10 +29,12 @@ struct Upkeep {
     private var roundUnixMilliseconds = Int64.max
 
     private static var tickMilliseconds: Int64 { 100 }
-    /// Time for the work that follows a load, such as settling and compaction, to get under way.
+    /// The ticks without activity after which the node counts as idle. They give the work that follows a burst of
+    /// writes, such as settling and compaction, time to get under way.
     private static var idleTicksMin: Int { 10 }
     private static var idleTicksPerRound: Int { 10 }
-    /// Upkeep may take this much of a tick, and this much at a stretch.
+    /// The time that upkeep may take in one tick, and in one slice. Under memory pressure both are multiplied by
+    /// `pressedFactor`.
     private static var tickBudgetMicroseconds: Int64 { 25_000 }
     private static var sliceMicroseconds: Int64 { 800 }
     private static var pressedFactor: Int64 { 4 }

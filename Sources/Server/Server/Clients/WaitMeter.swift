@@ -40,7 +40,7 @@ struct WaitMeter {
         if promptCount > 0 { record(exchange(&promptCount, with: 0), sinceTicks: turnTicks, cause: .execution) }
     }
 
-    /// `cause` is nil if the client has asked to wait.
+    /// Records that the connection's reply is delayed. `cause` is nil for a wait that is not measured, such as BLPOP's.
     func noteDelay(of connection: UnsafeMutablePointer<ClientConnection>, cause: WaitCause?) {
         // A forwarded command is measured on the client's own node, not on the node that hosts it.
         guard let cause, !connection.session.pointee.spread.isHosted else { return ignore(connection) }

@@ -15,14 +15,14 @@ final class CallRunner: SocketlessClient, ClientProtocol {
     /// Nil once the runner or its connection is closed. A weak reference would slow every retain and release of the
     /// connection.
     private var owner: GRPCConnection?
-    /// Nil while it is idle, or finishes the command of a cancelled call.
+    /// The call that waits for this runner; nil while the runner is idle, or finishes the command of a cancelled call.
     var call: GRPCCall?
     private var commands = CommandQueue()
     private var repliesAwaited = 0
     private var collector = ReplyCollector()
     private var replies: [ReplyValue] = []
     private var hasOverflowed = false
-    /// The connection is executing this runner right now, so it need not be woken when the run ends.
+    /// The `GRPCConnection` is inside `start`, so the call need not be woken when the run ends.
     private var isStarting = false
     /// The runner is closed once its command has ended.
     private var isRetired = false

@@ -12,7 +12,7 @@ final class GRPCCall: HTTP2Stream {
         case ended
     }
 
-    /// The connection owns the session, and so this call.
+    /// Not retained, because the connection owns the HTTP/2 session, which owns this call.
     private let connection: Unmanaged<GRPCConnection>
     var stage = Stage.readsHead
     /// Set while the stage is `awaitsStart` or `runs`. As a payload of `Stage`, it would be retained at every test of

@@ -1,7 +1,7 @@
 /// A connection on the gRPC port: passes its bytes through HTTP/2, and its calls to runners.
 ///
-/// A call runs at once on an idle `CallRunner`. If that has to wait, it keeps the call, and the next call takes another
-/// runner. The object belongs to the connection's loop.
+/// A call runs at once on an idle `CallRunner`. If a command has to wait, that runner keeps the call, and the next call
+/// takes another runner. The object belongs to the connection's loop.
 import A2Base
 import A2Commands
 import A2GRPC
@@ -35,7 +35,8 @@ final class GRPCConnection: ProtocolDriver {
     private var mayResume = false
     private var memory = CallMemory()
 
-    /// Passwords are checked between slices of input, so that a large first request is admitted in time.
+    /// Input is read in slices of this size, and passwords are checked between them. Otherwise a large first request
+    /// would exceed `unauthenticatedBytesMax` before its password is accepted.
     private static let sliceBytes = 16 << 10
     private static let prefaceMillisecondsMax: Int64 = 10_000
     private static let unauthenticatedBytesMax = 128 << 10
@@ -210,7 +211,7 @@ final class GRPCConnection: ProtocolDriver {
 
     private func expire(_ call: GRPCCall) {
         call.deadlineMilliseconds = .max
-        // Trailers would wait for data that the client does not read.
+        // Reset the stream, because trailers would be queued behind the response data that the client has not read.
         if !call.outgoing.isEmpty { session.reset(call) }
         if !call.hasEnded { finish(call, CallStatus(.deadlineExceeded, "the deadline has passed")) }
     }
@@ -358,8 +359,8 @@ final class GRPCConnection: ProtocolDriver {
         return false
     }
 
-    /// The last of `idleRunners`. It stays there unless its call has to wait. Nil if there may be no more runners;
-    /// those that finish cancelled calls count too.
+    /// The last of `idleRunners`, created if there is none. It stays in that list unless its call has to wait. Nil if
+    /// the connection has its maximum of runners, including those that finish cancelled calls.
     private func idleRunner() -> CallRunner? {
         while let idle = idleRunners.last {
             if idle.isOpen { return idle }

@@ -7,7 +7,8 @@ import A2PeerWire
 import A2RESP
 
 enum FailoverRoutes {
-    /// The clients look for the host that they were given, so the list has every name that the node is known by.
+    /// The addresses that /v1/bdbs lists for this node, along with the request's Host. A client searches that list for
+    /// the host that it was given.
     struct Endpoint {
         let entrance: Entrance
         /// The IP address that the request has reached.

@@ -104,7 +104,8 @@ final class HTTPProtocol: ClientProtocol {
 
     func advance() { commands.removeFirst() }
 
-    /// Decides from the head alone whether the body is needed.
+    /// Decides from the head alone whether the request is public, is refused, or needs a login, and so whether its body
+    /// is read or skipped.
     private func admit(_ head: HTTPRequest) {
         closes = head.closes
         wantsBody = head.method != "HEAD"
@@ -210,7 +211,7 @@ final class HTTPProtocol: ClientProtocol {
         response.write(to: &output.pointee.buffer, closes: closes, withBody: wantsBody)
         state = closes ? .closed : .awaitsHead
         noteSending()
-        // Between requests the connection belongs to no user, so that DELUSER leaves it alone.
+        // Between requests the connection belongs to the observer, so that ACL DELUSER does not close it.
         session.pointee.logIn(as: shared.node.users.observer)
         // After a malformed head the next request cannot be found, so closing is the default.
         closes = true

@@ -3,7 +3,7 @@ import A2Base
 import A2RESP
 
 struct ReplyJSON {
-    /// `Upstash-Encoding: base64`. Without it, invalid UTF-8 becomes U+FFFD.
+    /// Whether strings are sent in base64, as `Upstash-Encoding: base64` asks. Otherwise invalid UTF-8 becomes U+FFFD.
     var usesBase64 = false
 
     /// {"result":…} or {"error":…}.

@@ -30,7 +30,7 @@ extension ConnectionTable {
 }
 
 extension EventLoop {
-    /// The executor has put the waiter into its keys' queues.
+    /// Suspends the client of a blocking command. The executor has already put the waiter into its keys' queues.
     func block(_ waiter: Waiter, _ connection: UnsafeMutablePointer<ClientConnection>) {
         blocked.count += 1
         waiter.startMilliseconds = steadyMilliseconds
@@ -41,7 +41,8 @@ extension EventLoop {
         if connection.pointee.peerHasClosed || connection.pointee.hasEnded { abandonWait(connection) }
     }
 
-    /// False if another thread has claimed the waiter first; its event will follow.
+    /// Removes the waiter from its keys' queues. Returns false if another thread has already claimed the waiter to
+    /// serve it; the loop then gets a `served` event.
     @discardableResult
     func withdraw(_ waiter: Waiter) -> Bool {
         guard waiter.claim() else { return false }
@@ -74,7 +75,7 @@ extension EventLoop {
         blocked.unreached = blocked.unreached.filter { !executor.giveBack($0) }
     }
 
-    /// Whether a write that no request caused may happen now.
+    /// Whether the loop may now make a write of its own, such as an eviction or the return of a popped element.
     var takesWrites: Bool {
         !holdsWrites && shared.pause(steadyMilliseconds) == .off
             && (node.admitsPlainly(.write) || node.shutGate == nil)

@@ -9,7 +9,8 @@ import A2RESP
 import A2Remote
 
 extension EventLoop {
-    /// Call only between two commands. `running` is the connection whose commands the loop is executing, if any.
+    /// Handles this loop's pending events and edits of users. Call only between two commands. `running` is the
+    /// connection whose commands the loop is executing, if any.
     @inline(__always)
     func deliverClientEvents(during running: UnsafeMutablePointer<ClientConnection>? = nil) {
         guard node.clientEvents.hasEvents(for: index) else { return applyUserEdits() }
@@ -39,7 +40,7 @@ extension EventLoop {
         if events.count > ClientEvents.crowdedCount { for mailbox in shared.mailboxes { mailbox.post(.resumePaused) } }
     }
 
-    /// For RESET, and when a connection closes.
+    /// Ends the connection's watches, subscriptions, tracking and MONITOR, for RESET or because it closes.
     func stopListening(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let session = connection.session
         executor.unwatch(session)

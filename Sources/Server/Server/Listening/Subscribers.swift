@@ -110,7 +110,8 @@ extension Subscribers {
         }
     }
 
-    /// The message is encoded once: the two protocols differ in its first byte alone.
+    /// Sends the message to these subscribers. It is encoded once, because RESP2 and RESP3 differ only in its first
+    /// byte.
     private func deliver(_ publication: Publication, to slots: Set<Int>, by pattern: Topic?, _ sockets: ClientSockets) {
         var message = ReplyWriter(capacity: 256)
         message.array(pattern == nil ? 3 : 4)
@@ -130,7 +131,7 @@ extension Subscribers {
                 reply.bulk(shared: block.bytes, count: block.count, token: UInt(bitPattern: block.address))
             }
         }
-        // Sorting thousands of subscribers pays only where a run has to be replayed.
+        // Sort the subscribers only in a simulation, which needs a repeatable order. Sorting thousands of them is slow.
         if SimulationHooks.current == nil { slots.forEach(send) } else { slots.sorted().forEach(send) }
         block?.release()
         sockets.pushedBytes += slots.count * (message.buffer.count + (block == nil ? 0 : 128))

@@ -35,8 +35,9 @@ final class BackupThread {
     private var writer: BackupWriter?
     /// The last backup that could not be continued.
     private var abandoned: BackupIndex?
-    /// The period since an earlier process's last shipment, which `writer` covers but does not claim yet. The directory
-    /// may have been rolled back within it, and any member that has not been linked may be the one that knows.
+    /// The period since an earlier process's last shipment, which `writer` has the files for but does not list as
+    /// restorable yet. The data directory may have been rolled back within it, and only a handshake with every member
+    /// can rule that out.
     private var withheldPeriod: (afterUnixMilliseconds: Int64, scope: BackupScope)?
     /// The value of `ClusterRecords.backupRequestField` when `writer` began.
     private var servedRequest: String?
@@ -81,8 +82,9 @@ final class BackupThread {
     private var records: ClusterRecordRegistry { node.cluster.records }
     private var peers: [ClusterReport.Peer] { node.cluster.withLock { $0.peers } }
 
-    /// A new schedule comes with a request, and both together must cause one backup, to the new store. So this waits
-    /// until the main thread has applied the settings in the records.
+    /// Returns the operator's latest request for a backup, and the settings. A new schedule comes with a request, and
+    /// both together must cause one backup, to the new store. So this waits until the main thread has applied the
+    /// settings in the records.
     private func instructions() -> (request: String?, settings: Settings) {
         while true {
             let stored = records.current
@@ -195,7 +197,8 @@ final class BackupThread {
         return !isHeld
     }
 
-    /// A full disk must not stop the backups. The next start then finds a state that is too old, and leaves a gap.
+    /// Writes the state to the data directory. A failure is ignored, because a full disk must not stop the backups. The
+    /// next start then finds a state that is too old, and leaves a gap.
     private func save(_ new: BackupState) {
         state = new
         try? new.write(in: dataPath)
@@ -275,7 +278,8 @@ final class BackupThread {
             signing: keyPath.isEmpty ? nil : KeyPair(text: try Files.firstLine(of: keyPath)))
         // The directory may have been found to be rolled back during this turn.
         noteLostHistory()
-        // After a rollback the files look continuous but lack writes, so the new backup must not reach back.
+        // After a rollback the files look continuous but lack writes, so the new backup must not continue the previous
+        // one.
         let isInterrupted = if case .interrupted = state { !ServerFaults.claimsLostHistory.isInjected } else { false }
         var next = try BackupWriter(
             index, of: dataPath, after: isInterrupted ? nil : previous, scope: observeScope(), to: upkeep.store,
@@ -316,7 +320,7 @@ final class BackupThread {
             indexMissingSinceMilliseconds = nil
             return try ship()
         }
-        // A volume that is not mounted looks empty.
+        // Wait a while before abandoning the backup, because a volume that is not mounted for a moment looks empty too.
         let since = indexMissingSinceMilliseconds ?? now
         indexMissingSinceMilliseconds = since
         let reason = "the index of its backup is no longer in the store"
@@ -395,7 +399,8 @@ final class BackupThread {
         // A node that was removed no longer receives the cluster's writes.
         guard node[gate: .barred] == nil, node[gate: .membershipInDoubt] == nil else { return scope }
         let peers = peers
-        // A partition that has left and come back counts as moving, because the earlier observation has it.
+        // Leave out a partition that has left and come back since the last shipment. The earlier observation has it
+        // too, so it would seem to have been held throughout.
         scope.partitions = presentPartitions.subtracting(partitions.interrupted)
         partitions.held.formUnion(scope.partitions)
         let entries = node.cluster.keyspaces.contents.catalog.entries

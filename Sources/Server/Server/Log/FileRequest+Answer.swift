@@ -26,7 +26,7 @@ extension FileRequest {
             let bytes = try LiveDirectory(path).read(name, range)
             reply.complete { $0.bulk(bytes: bytes) }
         case .list(let since):
-            // On a full disk, the history up to that moment is still of use.
+            // Do not wait for the log on a full disk: the files that were written before it filled are still of use.
             if node.diskGate == nil { _ = log?.awaitFiles(of: node, timeoutMilliseconds: 3000) }
             var directory = LiveDirectory(path, sinceUnixMilliseconds: since)
             let files = try directory.listChanges()
@@ -49,7 +49,7 @@ extension FileRequest {
 extension LogControl {
     /// Waits until all writes that clients have had confirmed are in the files. Returns false on a timeout.
     func awaitFiles(of node: Node, timeoutMilliseconds: Int64) -> Bool {
-        // A voter records a commit within a tenth of a second after the client has its reply.
+        // Pause for the strong keyspaces: a voter records a commit up to a tenth of a second after the client's reply.
         MachineFacts.pause(milliseconds: node.cluster.keyspaces.isInUse ? 300 : 10)
         let end = node.backlog.end
         let deadline = SystemClock.monotonicMilliseconds + timeoutMilliseconds

@@ -46,8 +46,8 @@ final class IdentityKeeper: @unchecked Sendable {
     private var leaseLength = LeaseLength()
     /// The last trusted lead of the wall clock over the monotonic clock.
     private var clockOffsetMilliseconds: Int64
-    /// The lease never falls below the monotonic time plus this offset. Backlog positions and request numbers count
-    /// from the time or the lease at the start, and must not repeat in the next run.
+    /// The lease is never lowered below the monotonic time plus this offset. Backlog positions and request numbers
+    /// count from the time or the lease at the start, and must not repeat in the next run.
     private let startOffsetMilliseconds: Int64
     /// The latest stamp that was ever reserved. A peer's stamp is reserved before any partition has observed it.
     private var reservedMilliseconds: Int64 = 0
@@ -136,7 +136,8 @@ final class IdentityKeeper: @unchecked Sendable {
         return monotonic + clockOffsetMilliseconds
     }
 
-    /// The time includes the sync of the log that follows a renewal, because held writes resume only after both.
+    /// Adapts the lease's length to the duration of a renewal. `took` includes the following sync of the log, because
+    /// held writes resume only after both.
     func noteRenewal(tookMilliseconds took: Int64) {
         lock.withLock { _ in leaseLength.noteRenewal(tookMilliseconds: took) }
     }
@@ -224,7 +225,8 @@ final class IdentityKeeper: @unchecked Sendable {
         try lock.withLock { (_) throws(StorageError) in try write(body) }
     }
 
-    /// Needs the lock. Also records the file's location, by which a copy is detected.
+    /// Writes the identity file with the changes of `body` and all noted ones. The caller must hold the lock. The
+    /// file's location is recorded too, so that a copy can be detected.
     private func write(_ body: (inout Identity) -> Void) throws(StorageError) {
         var identity = file.identity
         if let points = newResumePoints.withLock({ $0.take() }) { kept.resumePoints = points }

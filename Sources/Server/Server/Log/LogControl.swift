@@ -21,7 +21,8 @@ final class LogControl: Sendable {
     enum Request: Sendable {
         /// No retained snapshot needs the log before this position.
         case dropBefore(UInt64)
-        /// A peer that is behind this position gets state transfer, which is smaller than a day of frames.
+        /// Stop serving peers from the log before this position. A peer that is further behind gets a state transfer,
+        /// which is smaller than the old frames that are kept for an undo.
         case servePeersFrom(UInt64)
         /// Start a new segment, because the present one may be damaged.
         case beginSegment(done: WakeUp)
@@ -50,7 +51,8 @@ final class LogControl: Sendable {
     let holdsWrites = Atomic<Bool>(false)
     /// Client writes from before this monotonic time are durable; 0 until the log has started.
     let unsyncedSinceMilliseconds = Atomic<Int64>(0)
-    /// `fsync no`: there is no durability guarantee. Syncs are rare, and no client waits for one.
+    /// Whether the policy is `fsync no`. Periodic syncs are then rare, and writes are not held when unsynced ones get
+    /// old.
     let syncsLazily = Atomic<Bool>(false)
     /// Where the next batch of the log begins.
     let endPosition = Atomic<UInt64>(0)
@@ -89,7 +91,8 @@ final class LogControl: Sendable {
         snapshots = try SnapshotRequests()
     }
 
-    /// Called by every thread that may have written. Entries that are already durable do not wake the log thread.
+    /// Wakes the log thread for new entries, unless they are already durable or can wait for its timer. Called by every
+    /// thread that may have written.
     @inline(__always)
     func notifyIfAsleep(_ backlog: Backlog) {
         notifier.notifyIfAsleep(backlog) { $0 == buffer.durablePosition || leavesToTimer(upTo: $0) }
@@ -200,7 +203,7 @@ final class LogControl: Sendable {
         try keeper.renewLease(
             of: buffer, latestMilliseconds: latest, logPosition: logPosition,
             ending: ending(syncsFirst: recorded.isAlways || recorded.isMemberAway, shared.node.backlog))
-        // A reason may have returned while the identity was being written.
+        // End a sync mode only if its reason was absent both before and after the identity was written.
         syncReasons.withLock {
             if !$0.isAlways, !recorded.isAlways { buffer.isSynchronous.store(false, ordering: .relaxed) }
             if !$0.isMemberAway, !recorded.isMemberAway { buffer.syncsBeforeSending.store(false, ordering: .relaxed) }
@@ -222,9 +225,9 @@ final class LogControl: Sendable {
         return isWhole ? .lostNothing : .mayHaveLost
     }
 
-    /// Called by every loop in each turn, before it runs a request. Writes are held when the ring is half full, so that
-    /// those in progress fit into the other half. They are also held at the end of the lease: the disk may be stalled,
-    /// and a later stamp could be issued again after a crash.
+    /// Whether client writes must wait. Every loop asks in each turn, before it runs a request. Writes are held when
+    /// the ring is half full, so that those in progress fit into the other half. They are also held at the end of the
+    /// lease: the disk may be stalled, and a later stamp could be issued again after a crash.
     @inline(__always)
     func mustHold(_ backlog: Backlog, nowMilliseconds: Int64) -> Bool {
         if buffer.awaitsLease(atMilliseconds: nowMilliseconds) {

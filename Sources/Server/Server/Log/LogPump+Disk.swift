@@ -13,12 +13,12 @@ extension LogPump {
     private static var syncMilliseconds: Int64 { 1000 }
     /// The sync interval under the policy `no`. Snapshots still need the log to become durable.
     private static var lazySyncMilliseconds: Int64 { 10_000 }
-    /// Shorter with peers, which drop a node that is silent for five seconds: a joiner waits until its new id is
-    /// durable.
+    /// The same interval while peers are linked. It is shorter because a joining node waits until its new id is
+    /// durable, and peers drop a node that is silent for five seconds.
     private static var lazySyncMillisecondsWithPeers: Int64 { 2000 }
 
-    /// Measured with artificially slow syncs: at this duration, syncing on the loop costs as much as waking a thread to
-    /// sync.
+    /// The sync duration below which `isDiskQuick` is set. At this duration, as measured, syncing on the loop costs as
+    /// much as waking a thread to sync.
     private static var quickSyncMicroseconds: Int64 { 1000 }
 
     // MARK: Syncing
@@ -53,7 +53,7 @@ extension LogPump {
 
     // MARK: Full and slow disks
 
-    /// Keeps the next segment preallocated. If that fails, no more writes are accepted.
+    /// Keeps the next segment preallocated. While that fails, `noteShortage` has writes refused.
     func lookForRoom(_ now: Int64) throws(StorageError) {
         // A batch that waited for room may have found it by itself, and allocated the following segment too.
         if writer.isNextReady, batch.isEmpty { return noteRoom() }

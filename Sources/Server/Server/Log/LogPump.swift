@@ -1,4 +1,4 @@
-/// Moves backlog entries to the write-ahead log in batches. Any thread that needs that runs it, one at a time.
+/// Moves backlog entries to the write-ahead log in batches. The log thread and the loops run it, one at a time.
 ///
 /// The log thread runs it periodically. With `fsync always` and a fast disk, a loop whose replies are waiting runs it
 /// itself, because waking a thread and being woken by it would take as long as the sync. A loop that finds another
@@ -88,7 +88,7 @@ final class LogPump: @unchecked Sendable {
         let nextSyncMilliseconds: Int64
     }
 
-    /// Called by the log thread.
+    /// Serves the requests, writes the backlog to the log, and syncs if that is due. Called by the log thread.
     func turn(_ requests: [LogControl.Request], isEnding: Bool) -> Rest {
         lock.lock()
         defer { leave(for: nil) }
@@ -131,8 +131,8 @@ final class LogPump: @unchecked Sendable {
         try writeAndSync(atOnce: wantsSync, now)
     }
 
-    /// Also publishes the age of the unsynced writes. Clients keep writing while the disk is busy, so it counts from
-    /// the start of the turn, unless writes were held throughout.
+    /// Writes the backlog, syncs if that is due, and publishes the age of the unsynced writes. Clients keep writing
+    /// while the disk is busy, so the age counts from the start of the turn, unless writes were held throughout.
     private func writeAndSync(atOnce: Bool, _ now: Int64) throws(StorageError) {
         let wereWritesHeld = control.holdsWrites.load(ordering: .relaxed)
         let end = backlog.end
@@ -196,14 +196,15 @@ final class LogPump: @unchecked Sendable {
         return lock.tryLock()
     }
 
-    /// Notifies after unlocking, because a woken loop enters next. `loop` is not notified; it checks for itself.
+    /// Releases the pump's lock, and then wakes the threads that wait for a sync, since a woken loop may need the lock
+    /// at once. `loop` is the caller, which checks for itself.
     private func leave(for loop: Int?) {
         let hasNews = hasNews
         self.hasNews = false
         lock.unlock()
         atomicMemoryFence(ordering: .sequentiallyConsistent)
         let isWanted = isWanted.load(ordering: .sequentiallyConsistent)
-        // Clear it before notifying, so that a loop that arrives now is notified by the next thread to leave.
+        // Clear the flag before notifying, so that a loop that arrives now is notified by the next thread to leave.
         if isWanted { self.isWanted.store(false, ordering: .sequentiallyConsistent) }
         if hasNews || isWanted { wakeLoops(but: loop) }
         if hasNews { wakeDurabilityWaiters() }
@@ -269,7 +270,8 @@ final class LogPump: @unchecked Sendable {
     /// The reserved space, less a margin for the headers of batches.
     private var reserveBytes: Int { writer.reservedBytes - writer.reservedBytes / 16 }
 
-    /// Does nothing while a batch is pending, because `besideBytes` then includes bodies that are not written.
+    /// Tells the other threads how much space the log has reserved. Does nothing while a batch is pending, because
+    /// `besideBytes` then includes bodies that are not written.
     func publishReserve() {
         guard batch.isEmpty else { return }
         control.buffer.noteReserved(bytes: reserveBytes, after: position, besideBytes: besideBytes)
@@ -290,7 +292,7 @@ final class LogPump: @unchecked Sendable {
         if openGroups == 0 { batchTail = beside } else { batch.append(beside.view) }
     }
 
-    /// Returns whether there was room.
+    /// Writes the batch to the log. Returns false, and keeps the batch, if disk space or a descriptor is lacking.
     private func flush(_ now: Int64) throws(StorageError) -> Bool {
         if now < nextFlushMilliseconds { return false }
         writer.writesAhead = control.buffer.isSynchronous.load(ordering: .relaxed)

@@ -62,8 +62,8 @@ final class LogThread {
                 if rest.isDiskFull, !hopesForRoom() { return endWithoutRoom() }
             }
             let end = pump.finish()
-            // A node that is still recovering its own writes must do so again after the restart.
             control.keeper.note(control.buffer.placesNow.sample)
+            // The stop is not clean while the node is recovering its own writes: a restart must recover them again.
             if control.hasAllOwnWrites.load(ordering: .acquiring) || ServerFaults.marksAnyStopAsClean.isInjected {
                 try control.keeper.markClean(logPosition: end)
             }
@@ -80,8 +80,9 @@ final class LogThread {
         return now - since < Self.roomMillisecondsMax
     }
 
-    /// The entries that do not fit are writes whose replies were awaiting sync, and frames from peers. Those were not
-    /// acknowledged as durable, so the peers resend them. Without the mark of a clean stop, the next start asks them.
+    /// Stops the log on a full disk. The unwritten entries are writes whose replies were awaiting sync, and frames from
+    /// peers. The frames were not acknowledged as durable, so the peers resend them. The stop is not marked as clean,
+    /// so the next start asks the peers.
     private func endWithoutRoom() {
         _ = pump.finish()
         shared.logger.warning(

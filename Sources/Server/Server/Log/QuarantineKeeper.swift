@@ -1,4 +1,4 @@
-/// Fills the node's `Quarantine` from its options and its data directory, and keeps it there. Used by the main thread.
+/// Fills the node's `Quarantine` from the options and the data directory, and saves it there. Used by the main thread.
 import A2Backlog
 import A2Base
 import A2Execution
@@ -49,7 +49,8 @@ final class QuarantineKeeper {
         }
         if let crashed, crashed.isWrite, added.contains(crashed) { hasNewRemedy = true }
         for index in 0..<Slots.partitionCount { quarantine.watch(node.partitions[index]) }
-        // A snapshot may have taken the place of the frame in the log before its keys were written anew.
+        // Read the saved records of each skipped write. The log may no longer have its frame, if a snapshot was taken
+        // before its keys were written anew.
         for case .write(let partition, let stamp) in quarantine.culprits {
             let write = Culprit.write(partition: partition, stamp: stamp)
             let saved = try? store?.withDirectory { (it) throws(StorageError) in try it.readRecords(of: write) }
@@ -107,7 +108,8 @@ final class QuarantineKeeper {
         return !adopted.isEmpty
     }
 
-    /// Writes what has changed. After a failure, as on a full disk, the next call tries again.
+    /// Saves the quarantine, and the records of newly skipped writes, in the data directory. After a failure, as on a
+    /// full disk, the next call tries again.
     func keep() {
         unsaved += node.quarantine.takeUnsavedRecords()
         let text = node.quarantine.text(durablePosition: node.backlog.log?.durablePosition ?? 0)

@@ -1,4 +1,4 @@
-/// Decides when a thread reads its files back. A start has just read them all.
+/// Decides when a thread checks its files for damage. The first check is one interval after the start, which read them.
 import A2OS
 
 struct ScrubSchedule {

@@ -22,7 +22,8 @@ final class SnapshotThread {
     private let poller: Poller
     private var scrubs = ScrubSchedule()
     private var nextYieldNanoseconds: Int64 = 0
-    /// The log position from which the running snapshot is urgent, because the log grows until it ends.
+    /// The log position from which the running snapshot is urgent, because the log cannot be shortened before the
+    /// snapshot is complete.
     private var hurryPosition = UInt64.max
 
     private static var backgroundName: String { "a2-background" }
@@ -131,8 +132,8 @@ final class SnapshotThread {
 
     private var isLate: Bool { log.endPosition.load(ordering: .relaxed) >= hurryPosition }
 
-    /// On busy cores a yield costs milliseconds. With one for each slice, a snapshot of nothing took more than ten seconds.
-    /// So yields take at most a fifth of the time.
+    /// Yields the core to other threads, but for at most a fifth of the time. On busy cores a yield costs milliseconds,
+    /// so with one for each slice even an empty snapshot would take more than ten seconds.
     private func yieldIfDue() {
         guard SystemClock.monotonicNanoseconds >= nextYieldNanoseconds, !isLate else { return }
         let start = SystemClock.monotonicNanoseconds
@@ -264,7 +265,8 @@ final class SnapshotThread {
 }
 
 extension SnapshotRetention {
-    /// `isCrowded`: the disk has no room for history.
+    /// The retention that the settings and the free disk space allow. `isCrowded` means that the disk has no room for
+    /// the history of snapshot-keep-hours.
     static func current(_ node: Node, diskUsedPercent: Int) -> (retention: SnapshotRetention, isCrowded: Bool) {
         let settings = node.settings
         let hours = Int64(settings.integer(.snapshotKeepHours))

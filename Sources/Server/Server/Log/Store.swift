@@ -41,7 +41,8 @@ final class Store: Sendable {
 
     var path: String { directory.value.path }
 
-    /// A backlog never grows by more than four megabytes a millisecond.
+    /// `backlogStart` is the start time shifted by this many bits. A backlog never grows by more than four megabytes a
+    /// millisecond, so the positions of two runs do not overlap.
     private static let backlogBytesPerMillisecondBits: UInt64 = 22
 
     private init(
@@ -95,7 +96,8 @@ final class Store: Sendable {
         throw .otherNode(refusal ?? "")
     }
 
-    /// Users, functions and keyspaces are data too, and only a snapshot's footer counts them.
+    /// Whether any snapshot has data. Users, functions and keyspaces count too, and only the footer's count includes
+    /// them.
     private static func hasSnapshotWithData(_ directory: borrowing DataDirectory) throws(StorageError)
         -> Bool
     {
@@ -106,7 +108,8 @@ final class Store: Sendable {
         return false
     }
 
-    /// Call before the lock is taken, so that a directory of a newer or an unsupported release stays exactly as it is.
+    /// Throws if the directory is of a newer or an unsupported release. Call before the lock is taken, so that such a
+    /// directory stays exactly as it is.
     private static func refuseOtherLevel(_ path: String) throws(StorageError) {
         do throws(StorageError) {
             let directory = try DataDirectory(path, on: SystemDisk(), for: .watching)
@@ -175,7 +178,7 @@ final class Store: Sendable {
             throw .storage(error)
         }
         probe("a recovery has begun its new log")
-        // The new log does not continue any snapshot, so the next start would need another repair.
+        // Take a snapshot now: the new log does not continue any, so the next start would need another repair.
         if found.start.isIncomplete { shared.log?.snapshots.ask() }
         if found.log.repair != nil { shared.log?.hasLostHistory.store(true, ordering: .relaxed) }
         if found.log.repair == nil, isAsLeft { notePlaces(found.log, shared.node.backlog) }

@@ -1,6 +1,6 @@
 /// Loads a node's data at startup, on every core: the newest intact snapshot, then the log after it. Each thread
 /// handles its share of the partitions, and reads the whole log. If that needs too much memory, one thread loads all
-/// partitions together, which repeats the history that the node has had.
+/// partitions in the order of the log, so that it holds only keys that the running node held at the same time.
 import A2Base
 import A2Commands
 import A2Execution
@@ -213,7 +213,8 @@ extension StoreLoader {
         var uncheckedBytes = 0
         /// The resident size above which room is made. It rises after each attempt, because making room walks the keys.
         var thresholdBytes: Int
-        /// The running node had reached this time at the present point of the replay.
+        /// The time that the node had reached when it wrote the data now being replayed. Keys that had expired by then
+        /// may be removed.
         var unixMilliseconds: Int64 = 0
         var hasFollowedRedis: Bool?
 

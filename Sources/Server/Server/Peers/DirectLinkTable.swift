@@ -138,7 +138,7 @@ final class DirectLinkTable {
         self.logger = logger
     }
 
-    /// When `receive` and `send` have work without an event of the poller.
+    /// The time at which `receive` and `send` next have work even without an event of the poller; `.max` for never.
     var nextMilliseconds: Int64 { events.isEmpty ? active.reduce(.max) { min($0, $1.nextMilliseconds) } : 0 }
 
     private subscript(end: LinkEnd) -> DirectLink? { links[Int(end.node)].first { $0.end == end } }
@@ -147,7 +147,7 @@ final class DirectLinkTable {
 
     // MARK: Opening and closing
 
-    /// Has the peer thread keep links with all members open.
+    /// Asks the peer thread, once, to open links with all members and to keep them open.
     func requestLinks() {
         if !exchange(&hasRequestedLinks, with: true) { peerThread.mailbox.post(.direct(.wanted(purpose))) }
     }
@@ -185,9 +185,9 @@ final class DirectLinkTable {
     /// requests do not wait for it much longer.
     func suspect(_ end: LinkEnd) { self[end]?.isSuspected = true }
 
-    /// Whether the link may stay open. A link on a former path is broken, or would depend on the node that tunnels it
-    /// (its helper) for no reason. A standby connection has no such helper, and closing it would fail the requests on
-    /// it.
+    /// Whether the link may stay open. A dialled link must use the current helper, the node that tunnels it, or none if
+    /// none is needed: otherwise it is broken, or depends on a helper for no reason. A link on a standby connection is
+    /// exempt, since it has no helper, and closing it would fail the requests on it.
     private func isAllowed(_ link: DirectLink) -> Bool {
         let isOnStandby = link.helper == link.end.node
         return peers.allows(link.end.node, helper: isOnStandby ? nil : link.helper)
@@ -275,7 +275,7 @@ final class DirectLinkTable {
         activate(link)
     }
 
-    /// For votes, which have one link with each node.
+    /// Queues a message on the link with `node`. Use it only for votes, which have one link with each node.
     func queue(_ message: DirectMessage, to node: UInt8) {
         if let link = links[Int(node)].first { queue(message, on: link.end) }
     }

@@ -32,7 +32,7 @@ protocol PeerMachine: ~Copyable {
     func output(link: Int) -> UnsafeMutablePointer<ByteBuffer>?
     /// The connection accepted `byteCount` bytes of a link's output.
     func noteSent(link: Int, byteCount: Int, _ now: Moment)
-    /// A link is not read for now, because the log is behind.
+    /// A link is not read for now, because the log, the tier or the return of free memory is behind.
     func notePausedForLog(link: Int)
     /// Whether input from this link could make the thread wait for a disk that has stopped.
     func wouldWaitForDisk(link: Int) -> Bool

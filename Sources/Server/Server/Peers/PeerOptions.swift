@@ -1,7 +1,8 @@
 /// The settings for links between nodes, validated before anything is opened.
 ///
 /// A linked peer can read and write everything. So links to or from other machines need a secret, and with one they are
-/// encrypted. No peer is accepted at all if the settings mention none, or if only clients need a password.
+/// encrypted unless peer-plaintext is set. No peer is accepted at all if the settings mention none, or if only clients
+/// need a password.
 import A2OS
 import A2Options
 import A2PeerWire
@@ -171,8 +172,8 @@ public struct PeerOptions: Sendable {
         )
     }
 
-    /// Listens for peers on the client addresses, as far as allowed. Serving clients on loopback only does not exclude
-    /// configured peers on other machines.
+    /// The addresses for the peer port: those of `bind`, but only its loopback ones if there is no secret. If `bind`
+    /// has only loopback addresses and the options name another machine, the port listens on all addresses.
     private func listening(bind: [String]) -> [String] {
         let inside = bind.filter { Self.isLoopback($0.hasPrefix("-") ? String($0.dropFirst()) : $0) }
         if !allowsOutside { return inside.isEmpty ? ["127.0.0.1", "-::1"] : inside }
@@ -181,7 +182,8 @@ public struct PeerOptions: Sendable {
         return isLinkedOutside ? ["*", "-::*"] : bind
     }
 
-    /// Judges by the spelling alone, because what any other name resolves to may change.
+    /// Whether the host is localhost or a numeric loopback address. No name is resolved, because what any other name
+    /// resolves to may change.
     static func isLoopback(_ host: String) -> Bool {
         host == "localhost" || host == "::1" || host.hasPrefix("::ffff:127.")
             || host.hasPrefix("127.") && host.utf8.allSatisfy { $0 &- 48 < 10 || $0 == UInt8(ascii: ".") }

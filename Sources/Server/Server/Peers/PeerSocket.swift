@@ -1,6 +1,6 @@
 /// The connection of a link between two nodes: its socket, its TLS session, its input, and its life-cycle state.
 ///
-/// The peer thread opens all of them, and passes that of a `DirectLink` on to another thread.
+/// The peer thread opens all of them, and passes those of a `DirectLink` or a `Tunnel` on to another thread.
 import A2Base
 import A2OS
 import A2PeerWire
@@ -13,8 +13,8 @@ final class PeerSocket {
         case open
         /// Pending output is still sent. The link closes after that, or at the deadline.
         case closing(untilMilliseconds: Int64, reason: String)
-        /// The machine considers it closed. The socket stays open so that the other end can read the last bytes:
-        /// closing with unread input would reset the connection and discard them.
+        /// The `PeerMachine` considers the link closed. The socket stays open so that the other end can read the last
+        /// bytes: closing with unread input would reset the connection and discard them.
         case lingering(untilMilliseconds: Int64)
     }
 
@@ -49,7 +49,7 @@ final class PeerSocket {
     var isUnauthenticated = false
     /// It waits in the peer thread's `StrangerQueue`.
     var isPostponed = false
-    /// The socket is not read until its output has shrunk.
+    /// The socket is not read for now, because its output is too large or this node's log is behind.
     var isPaused = false
     /// Why the input has ended, once it has.
     var endReason: String?

@@ -39,7 +39,7 @@ extension PeerStack: PeerMachine where Locking == PartitionLocks {
 }
 
 extension PeerStack where Locking == PartitionLocks {
-    /// Must be called on the peer thread, the only thread that ever uses it.
+    /// Call on the peer thread, the only thread that ever uses the stack.
     convenience init(
         _ shared: ProcessState, _ options: PeerOptions, listeners: [String], incarnation: UInt128? = nil,
         recovered: RecoveredState = RecoveredState()

@@ -274,7 +274,8 @@ extension PeerThread where Machine: ~Copyable {
             ])
     }
 
-    /// Stops accepting for a moment, because a listener that cannot be served would be reported forever.
+    /// Stops accepting for a moment after a failure. Otherwise the poller would report the listener again at once, and
+    /// the thread would spin.
     private func rest(_ failure: SystemError) {
         refuse("unknown", failure.description)
         for listener in listeners { poller.remove(listener) }

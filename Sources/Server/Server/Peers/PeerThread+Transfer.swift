@@ -110,7 +110,8 @@ extension PeerThread where Machine: ~Copyable {
         }
     }
 
-    /// This needs no timer, because the heartbeats cause several turns a second.
+    /// Passes the TCP counters of the watched links to the machine when a reading is due. This needs no timer, because
+    /// the heartbeats cause several turns a second.
     func sampleLoss() {
         guard now.monotonicMilliseconds >= nextSampleMilliseconds else { return }
         nextSampleMilliseconds = now.monotonicMilliseconds + PacketLoss.readingMilliseconds

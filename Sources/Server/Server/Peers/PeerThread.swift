@@ -2,7 +2,8 @@
 ///
 /// The thread makes no replication decisions. It passes input to the `PeerMachine`, runs the machine's turn, carries
 /// out its actions and sends its output. Between turns it sleeps until a socket, a message, a new frame (see
-/// `PeerControl`) or a deadline wakes it. Nothing here may block; names are resolved on another thread.
+/// `PeerControl`) or a deadline wakes it. Other threads resolve names and read the log, so that this one does not wait
+/// for them. It does wait for its own writes of the identity file.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -248,7 +249,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         remove(socket)
     }
 
-    /// Links are numbered in ascending order, so the new socket is the last.
+    /// Registers a new socket. Link numbers ascend, so appending keeps `orderedSockets` in order.
     func add(_ socket: PeerSocket) {
         sockets[socket.link] = socket
         orderedSockets.append(socket)
@@ -297,7 +298,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
 
     // MARK: Waiting clients
 
-    /// Notifies the loops with waiting clients that peers have acknowledged something.
+    /// Notifies the loops with waiting clients that peers have acknowledged something, or that a quota has changed.
     private func wakeThoseWhoWait() {
         let count =
             shared.node.cluster.acknowledgements.noteCount

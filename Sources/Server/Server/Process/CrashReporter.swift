@@ -1,4 +1,4 @@
-/// Explains a crash in the log, keeps its note for the next start, and ends a loop of crashes with its remedy.
+/// Explains a crash in the log, keeps its note for the next start, and names the remedy if the same data crashes twice.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -61,7 +61,7 @@ final class CrashReporter {
         node.health.crash.withLock { $0 = (latest?.text ?? "", summary) }
     }
 
-    /// The next crash counts as a first one, after which the service manager starts the node again.
+    /// Makes the next crash count as a first one, after which the service manager starts the node again.
     func forgetPreviousCulprit() { handler.forgetPreviousCulprit() }
 
     func age(on node: Node) {

@@ -16,7 +16,7 @@ struct DescriptorBudget {
 
     init(loopCount: Int) {
         fixedCount = 32 + 2 * loopCount
-        // Each loop may have a link to and from every other node, and a ring. Each strong keyspace has four files.
+        // Each loop may have a link to and from every other node, and an io_uring. Each strong keyspace has four files.
         shareMax = 1024 + 64 + (2 * 255 + 1) * loopCount + 4 * KeyspaceDefinition.countMax
     }
 
@@ -25,7 +25,8 @@ struct DescriptorBudget {
 
     private func share(of limit: Int) -> Int { min(max(limit / 4, Self.shareMin), shareMax) }
 
-    /// Raises the limit as far as `clients` need and the system allows; returns how many of them fit and the limit.
+    /// Raises the limit of open files as far as `clients` need and the system allows. Returns the number of clients
+    /// that it has room for, and the limit.
     func fit(_ clients: Int) -> (clients: Int, limit: Int) {
         let answer = ProcessFacts.raiseDescriptorLimit(to: clients + fixedCount + shareMax)
         // Assume the usual limit if the real one is unknown.

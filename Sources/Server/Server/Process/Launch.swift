@@ -14,7 +14,8 @@ public struct Launch: Sendable {
     private let directives: [RedisConfiguration.Line]
     private let environment: [String: String]
 
-    /// Reads the file that flags or variables name, or the first of the usual ones that exists.
+    /// Loads the settings from the flags, the environment and a configuration file. The file is the one that a flag or
+    /// a variable names, or else the first of the usual ones that exists.
     public init(flags: [FlagValue], directives: [RedisConfiguration.Line] = [], environment: [String: String])
         throws(SettingsError)
     {
@@ -50,7 +51,7 @@ public struct Launch: Sendable {
         return ConfigurationFile(path: path, text: text, readYAML: YAMLReader.members)
     }
 
-    /// A debug build tests its tier this way; see `ColdStore.spillsAll`.
+    /// Whether TIER_SPILLS_ALL is set in a debug build, for tests of the tier; see `ColdStore.spillsAll`.
     var spillsAll: Bool {
         #if DEBUG
             environment["TIER_SPILLS_ALL"] != nil

@@ -33,7 +33,7 @@ private final class Answering {
         let isHTTP: Bool
         let tls: TLSStream?
         let dueMilliseconds: Int64
-        /// It stays open until its client has read the answer, which a reset would discard.
+        /// The connection stays open after the answer, because closing could reset it before the client has read that.
         var isAnswered = false
     }
 
@@ -111,7 +111,7 @@ private final class Answering {
         Socket.endOutput(descriptor)
     }
 
-    /// The process is healthy, so no probe may restart it, however long it loads.
+    /// The LOADING answer. /health still gets the status 200, so that no liveness probe restarts a node that loads.
     private func answer(to request: ArraySlice<UInt8>, isHTTP: Bool) -> String {
         let text = "LOADING Redis is loading the dataset in memory (\(progress.percent)%)"
         guard isHTTP else { return "-\(text)\r\n" }

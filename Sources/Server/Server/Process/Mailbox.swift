@@ -25,7 +25,7 @@ final class Mailbox<Message: Sendable>: Sendable {
         return messages.withLock { exchange(&$0, with: []) }
     }
 
-    /// For a thread that has nothing else to wait for.
+    /// Waits for the wake-up, and takes all messages. For a thread that has nothing else to wait for.
     func waitAndTakeAll() -> [Message] {
         wakeUp.wait(timeoutMilliseconds: -1)
         return takeAll()

@@ -1,5 +1,5 @@
-/// Handles requests from operators and the service manager: reloading and rewriting the settings, reopening the log
-/// file, and liveness and shutdown notifications. Used only by the main thread.
+/// The main thread's routine work: checking health and certificates, reloading and rewriting the settings, reopening
+/// the log file, and notifying the service manager.
 import A2AdminCommands
 import A2Base
 import A2Commands
@@ -286,7 +286,8 @@ final class Operations {
         guard let interval = notify.watchdogIntervalMilliseconds, notify.isSupervised else { return nil }
         if now < nextBeatMilliseconds { return nextBeatMilliseconds }
         nextBeatMilliseconds = now + Int64(interval)
-        // Read these before the turn counts: a loop that is back from the disk has already counted a turn.
+        // Read these before the turn counts. In the other order, a loop that returns from the disk between the two
+        // reads would have an old count and no excuse, and would look stalled.
         let atDisk = shared.counters.indices.filter { shared.counters[$0].isAtDisk.load(ordering: .acquiring) }
         let turns = shared.counters.map { $0.turns.load(ordering: .relaxed) }
         let wasStalled = watch.isStalled
@@ -305,7 +306,7 @@ final class Operations {
 }
 
 extension Option {
-    /// Whether SIGHUP applies a new value. The peer port follows `bind` only at a restart.
+    /// Whether SIGHUP applies a new value. It does not for `port` and `bind`, although CONFIG SET can change them.
     fileprivate var isReloadable: Bool { row.isChangeable && self != .port && self != .bind || self == .passwordFile }
 }
 

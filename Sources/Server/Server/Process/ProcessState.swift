@@ -1,4 +1,4 @@
-/// The state that all loops share besides the node itself: their mailboxes, the limits, and the pause.
+/// The state that the server's threads share: the node, the interfaces of the threads, the client limits and the pause.
 import A2Backlog
 import A2Base
 import A2Commands
@@ -50,7 +50,8 @@ final class ProcessState: Sendable {
     let monitorCount = Atomic<Int>(0)
     /// Until when clients are paused, by the monotonic clock; 0 when they are not.
     let pausedUntil = Atomic<Int64>(0)
-    /// The pause holds back writes only. Set it before `pausedUntil`, so that no read waits for a pause of writes.
+    /// Whether the pause holds back writes only. Set this flag before `pausedUntil`, so that no read waits for a pause
+    /// of writes.
     let pausesWritesOnly = Atomic<Bool>(false)
     let isDraining = Atomic<Bool>(false)
     let loopsRunning: Atomic<Int>
@@ -119,7 +120,7 @@ final class ProcessState: Sendable {
         node.clientEvents.wakeLoops { if $0 != own { mailboxes[$0].wakeUp.signal() } }
     }
 
-    /// Whether every loop has ticked within two seconds. A loop that waits for the disk needs time, not a restart.
+    /// Whether every loop has ticked within two seconds, or is waiting for the disk, which a restart would not cure.
     var allLoopsTurn: Bool {
         let oldest = SystemClock.monotonicMilliseconds - 2000
         return counters.allSatisfy {
@@ -142,7 +143,8 @@ final class ProcessState: Sendable {
 
     var limits: ConnectionLimits { limitsBox.withLock { $0 } }
 
-    /// Call after the settings changed. Reads them under the lock, so that the later of two changes wins.
+    /// Passes changed settings on to the loops, the log, the peer thread, TLS and the logger. They are read under the
+    /// lock, so that the later of two changes wins.
     func adoptSettings(_ changed: [Option]) {
         limitsBox.withLock {
             let settings = node.settings
@@ -173,11 +175,12 @@ final class ProcessState: Sendable {
     }
 }
 
-/// One loop's counters, which INFO sums up. Written only by that loop.
+/// One loop's counters, which INFO sums up. Written only by that loop, except that the accepting loop also adds to
+/// `clients`.
 final class LoopCounters: Sendable {
     let clients = Atomic<Int>(0)
     let blockedClients = Atomic<Int>(0)
-    /// Clients in WAIT or WAITAOF. The peer thread notifies their loop of acknowledgements.
+    /// Clients that wait in WAIT or WAITAOF, or for quota tokens. The peer thread notifies their loop of changes.
     let clientsWaiting = Atomic<Int>(0)
     /// Clients whose replies wait for the disk. Their loop is notified when more is durable.
     let repliesAwaitingSync = Atomic<Int>(0)
@@ -205,7 +208,7 @@ final class LoopCounters: Sendable {
     let turns = Atomic<UInt64>(0)
     /// The `KeyspaceRegistry.generation` that the loop has adopted. It runs no command admitted under an earlier one.
     let keyspaceGeneration = Atomic<UInt64>(0)
-    /// The `SourceStatus.generation` that the loop has carried out.
+    /// The `SourceStatus.generation` whose phase of a migration all commands of the loop comply with.
     let migrationGeneration = Atomic<UInt64>(0)
     /// The monotonic time of the last tick.
     let tickMilliseconds = Atomic<Int64>(.max)

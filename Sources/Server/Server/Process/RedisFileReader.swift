@@ -36,7 +36,8 @@ enum RedisFileReader {
         return lines
     }
 
-    /// The file name may be a pattern, which need not match.
+    /// The files that an include names. The file name may be a glob pattern, and it is no error if that matches
+    /// nothing.
     private static func paths(matching pattern: String) -> [String] {
         let start = pattern.lastIndex(of: "/").map(pattern.index(after:)) ?? pattern.startIndex
         let directory = String(pattern[..<start])

@@ -52,7 +52,8 @@ extension Runtime {
                 shared.node.scripts.isClosed.store(true, ordering: .relaxed)
                 if request.kind == .graceful { beginDrain() }
             }
-            // The links for votes end with the peer thread.
+            // Keep the peer thread running until the keyspaces are handed over, because the links for votes end with
+            // it.
             if let drain, drain.handOverMilliseconds == nil, second == nil, request.kind == .graceful,
                 shared.voting.isHandingOver(sinceMilliseconds: drain.sinceMilliseconds)
             {

@@ -92,7 +92,8 @@ final class Runtime {
     static func makeShared(
         _ settings: RuntimeSettings, port: Int, peerPort: Int, _ stop: Stop, _ logger: Logger
     ) throws(SystemError) -> ProcessState {
-        // OpenSSL loads its providers at the first hash, which would count against the time of the first script.
+        // Compute one hash now. OpenSSL loads its providers at the first, which would otherwise count against the time
+        // of the first script.
         _ = SHA256.digest(.empty)
         let memory = try MemoryThread()
         let replica = settings.store?.replica ?? Replica(node: settings.nodeNumber)
@@ -183,10 +184,11 @@ final class Runtime {
             })
     }
 
-    /// Starts the log, the loops and the thread of the peers.
+    /// Starts the threads for the log, snapshots, the loops, secrets, long scripts, the peers and a Redis source.
     func start() throws(SystemError) {
-        // The peer thread opens the write gate and knows whether data must be loaded. Clients are served before it
-        // runs, and must neither write nor conclude that keys are missing.
+        // The peer thread opens the write gate and knows whether data must be loaded. Clients are served before that
+        // thread runs, so a node with peers begins as loading: its clients must neither write nor conclude that keys
+        // are missing.
         let hasPeers =
             !peerOptions.seeds.isEmpty || recovered.cluster.isLoading
             || recovered.members.contains { $0.node != shared.node.id }

@@ -153,10 +153,12 @@ extension ConnectionLimits {
 }
 
 extension Settings {
-    /// A power of two, because ring offsets are masked from ever-growing positions.
+    /// The size of the backlog's ring. It is a power of two, because ring offsets are masked from ever-growing
+    /// positions.
     var backlogCapacityBytes: Int {
         var bytes = integer(.backlogBytes)
-        // A node that catches up turns the ring so fast that all of it is resident, in addition to maxmemory.
+        // Keep the default small beside maxmemory. A node that catches up fills the ring so fast that all of it is
+        // resident, in addition to maxmemory.
         if source(of: .backlogBytes) == .standard, integer(.maxmemory) > 0 {
             bytes = min(bytes, max(integer(.maxmemory) / 32, 16 << 20))
         }

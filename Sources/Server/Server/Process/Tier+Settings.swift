@@ -26,7 +26,8 @@ extension Tier {
 }
 
 extension Launch {
-    /// For a check of the configuration, which may run beside the node and so cannot open the tier itself.
+    /// Throws if a file cannot be created in tier-dir. This is for a check of the configuration, which may run beside
+    /// the node and so cannot open the tier itself.
     public func checkTierDirectory() throws(SettingsError) {
         guard settings.hasTier else { return }
         // A start creates the directory, and before that the data directory.

@@ -24,7 +24,7 @@ final class WorkerPool {
             }
         }
 
-        /// Releases the work before the caller goes on.
+        /// Runs the closure and releases it, which must happen before `WorkerPool.run` returns.
         @inline(never)
         private func runWork() { work.take()?() }
     }

@@ -83,7 +83,8 @@ extension EventLoop {
         guard sockets.syncsBeforeReply || needsDisk || sockets.exceedsLogSpace, client.session.hasStartedItems else {
             return routing.hosted.post(.reply(client.session.finish()), to: client.key)
         }
-        // The loop resumes a backpressured connection once it may send its output.
+        // Wait for the disk by marking the connection as backpressured: the loop runs it again once its replies may be
+        // sent.
         client.phase = .awaitingDisk
         connection.pointee.isBackpressured = true
         scheduler.schedule(connection)

@@ -192,7 +192,8 @@ extension EventLoop {
         if !scheduler.isAwaited(.turn), blocked.unreached.isEmpty { spread.reportAdopted() }
     }
 
-    /// Unblocks all clients when the data becomes spread, because their keys may now have different homes.
+    /// Unblocks this node's own clients with an error when the data becomes spread, because their keys may now have
+    /// different homes.
     private func endWaitsOfUnspreadClients() {
         let error = CommandError.fixed("UNBLOCKED the data is now spread over several nodes: send the command again")
         for (_, connection) in connections.blocked where !connection.session.pointee.spread.isHosted {

@@ -70,7 +70,7 @@ final class HostedClients {
         restorer = SessionRestorer(sockets.node)
     }
 
-    /// A client that is removed gets no more messages to its origin.
+    /// The client with this key. Once a client is removed here, its close is no longer reported to its origin.
     subscript(key: HostedClient.Key) -> HostedClient? {
         get { clients[key] }
         set { clients[key] = newValue }

@@ -9,7 +9,7 @@ import A2Strong
 import Synchronization
 
 extension LoopRouting {
-    /// A blocked client whose keys are no longer on this node's partitions.
+    /// A blocked client whose keys are now served by a strong keyspace or by the source of a migration.
     typealias Displaced = (waiter: Waiter, connection: UnsafeMutablePointer<ClientConnection>, destination: Destination)
 
     // MARK: Strong keyspaces
@@ -21,7 +21,7 @@ extension LoopRouting {
     }
 
     /// The blocked clients whose keys are under a new strong prefix. Left on the CRDT keys, such a client would wait
-    /// forever, or move an element into one.
+    /// forever, or move an element into a hidden CRDT key.
     func clients(displacedBy contents: KeyspaceRegistry.Contents) -> [Displaced] {
         let trials = contents.adopting.filter { $0.definition.adoption?.isForced == false }
         var displaced: [Displaced] = []

@@ -126,7 +126,7 @@ final class LoopRouting {
         homes.tick(now: steadyMilliseconds, isBusyHere: spread.hasScriptJobs)
     }
 
-    /// Ignores the messages for other parts of the loop.
+    /// Handles a mailbox message about links, strong keyspaces or a migration, and ignores any other.
     func take(_ message: LoopMessage, _ poller: borrowing Poller) {
         let now = steadyMilliseconds
         switch message {

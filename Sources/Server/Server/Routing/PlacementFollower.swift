@@ -26,7 +26,7 @@ final class PlacementFollower {
     private var scriptJobs: [UInt64: UInt64] = [:]
     private var reportedVersion: UInt64 = 0
 
-    /// The health of the peers has no version, so it is read this often.
+    /// How often `routes` are updated although no version has changed, because the health of the peers has no version.
     private static let viewMilliseconds: Int64 = 100
 
     init(_ node: Node, homes: HomeDestination, loopIndex: Int) {
@@ -37,7 +37,7 @@ final class PlacementFollower {
         node.noteRouting(by: 0, onLoop: loopIndex)
     }
 
-    /// The partitions that take clients.
+    /// The partitions for which this node runs clients' commands; none while it is loading.
     var served: PartitionSet { wasLoading ? PartitionSet() : routes.served }
     var hasScriptJobs: Bool { !scriptJobs.isEmpty }
 

@@ -17,10 +17,10 @@ final class ScriptJob: @unchecked Sendable {
     let client: ClientAddress
     let command: Transaction
     let partitions: PartitionSet
-    /// The job would examine libraries while holding its partitions, stalling replication, so it waits until that is
-    /// done.
+    /// The job waits until this thread has examined all new libraries. Otherwise it would examine them itself while
+    /// holding its partitions, and stall replication.
     let awaitsLibraries: Bool
-    /// Holds the client's session meanwhile.
+    /// Holds the client's session, and collects the reply, while the script thread has the job.
     let scratchClient: ScratchClient
     var effect = Effect.none
     /// The job has spent quota tokens, which must be durable before the reply.
@@ -147,7 +147,8 @@ final class ScriptThread {
         }
     }
 
-    /// Returns when all loops have acknowledged. During shutdown they no longer do, so no more scripts run.
+    /// Tells the loops to avoid `partitions`, and returns when all have acknowledged. During shutdown they no longer
+    /// do, so no more scripts run.
     private func reserve(_ partitions: PartitionSet?) {
         queue.reservation.reserve(partitions, at: shared.mailboxes)
     }

@@ -69,7 +69,7 @@ final class AuditFile: Sendable {
         }
     }
 
-    /// The file is opened each time, so that another program may move it away.
+    /// Appends the entries and syncs them. The file is opened each time, so that another program may move it away.
     private func append(_ entries: [AuditEntry]) throws(SystemError) {
         let name = node.name
         let file = try Files.open(path, for: .append, permissions: 0o600)

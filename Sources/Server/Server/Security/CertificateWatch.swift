@@ -29,7 +29,7 @@ final class CertificateWatch: Sendable {
     /// Nil where there is no TLS port.
     var context: TLSContext? { current.withLock { $0 } }
 
-    /// The authority that expires first in the chain.
+    /// The certificate authority of the chain that expires first.
     var earliestIssuer: (name: String, secondsLeft: Int, lifetimeSeconds: Int)? {
         issuer.withLock { $0 }.map {
             ($0.name, $0.endUnixSeconds - Int(SystemClock.wallMilliseconds / 1000), $0.lifetimeSeconds)
@@ -48,7 +48,7 @@ final class CertificateWatch: Sendable {
             let source = Source(profile: profile, digests: files.map { try? Files.read($0).withView(SHA256.digest) })
             if source != memory.source {
                 do throws(TLSFailure) {
-                    // The first files have passed the checks at startup.
+                    // Accept an expired certificate on the first load, because the checks at startup have allowed it.
                     adopt(try TLSContext(serving: settings, acceptsExpired: context == nil))
                     noteChain(of: profile)
                     memory = Memory(source: source)

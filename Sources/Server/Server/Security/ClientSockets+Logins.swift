@@ -35,7 +35,8 @@ extension ClientSockets {
             if connection.pointee.peerHasClosed { return scheduler.closeLater(connection) }
             guard let speaksTLS = TLSStream.beginsHandshake(socket) else { return }
             guard speaksTLS else {
-                // A close with unread input resets the connection, and the client may miss the error.
+                // Read the input first: a close with unread input resets the connection, and the client may miss the
+                // error.
                 var unread = [UInt8](repeating: 0, count: ClientConnection.receiveBytesMin)
                 _ = Socket.receive(socket, into: &unread, count: unread.count)
                 _ = Socket.send(

@@ -1,6 +1,6 @@
 /// The few connections beyond maxclients, which let an administrator find the leak or raise the limit.
 ///
-/// A connection cannot be told from another before it has logged in, so any client is admitted on trial. Only the
+/// An administrator cannot be recognized before logging in, so any client is admitted on trial. Only the
 /// commands of operators, and those that set a connection up, run there.
 /// Any other gets the error that the client would have got when it connected.
 import A2Base
@@ -102,7 +102,7 @@ extension ClientSockets {
 }
 
 extension CommandSpec {
-    /// Such as HELLO, SELECT and CLIENT SETNAME, which tools send before their first question.
+    /// Whether the command only sets a connection up, as HELLO, SELECT and CLIENT SETNAME do.
     fileprivate var setsUpConnection: Bool {
         flags.contains(.noAuth)
             || !flags.isDisjoint(with: [.stateful, .noScript]) && !flags.contains(.admin)

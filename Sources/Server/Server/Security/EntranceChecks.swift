@@ -1,4 +1,4 @@
-/// Certificates, the HTTP and gRPC addresses and the users' file, checked before anything is opened.
+/// Checks the certificates, the client ports, the tier's options and the users' file before anything is opened.
 import A2Commands
 import A2NodeState
 import A2OS

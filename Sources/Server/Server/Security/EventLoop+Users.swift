@@ -10,7 +10,8 @@ import A2Remote
 import A2TLS
 
 extension EventLoop {
-    /// Call between reading and running, so that on every loop an edit applies to requests sent after its reply.
+    /// Updates this loop's clients if a user was edited. Call between reading requests and running them, so that on
+    /// every loop an edit applies to the requests sent after its reply.
     @inline(__always)
     func applyUserEdits() {
         if node.users.generation != usersGeneration { renewAllUsers() }
@@ -64,7 +65,7 @@ extension EventLoop {
         }
     }
 
-    /// The client gets the replies to the commands that have run, and nothing more.
+    /// Closes a client after it has got the replies to the commands that have run. A blocked command is abandoned.
     func disconnect(_ connection: UnsafeMutablePointer<ClientConnection>) {
         routing.remote.expel(connection.session.pointee.id, now: steadyMilliseconds)
         abandonWait(connection)

@@ -82,7 +82,8 @@ struct LoginPool {
         return all.oldestOfMost.flatMap { members[$0]?.connection }
     }
 
-    /// Updates all members, and returns those whose time to log in began before the given one.
+    /// Updates all members, and returns those that connected, or last used a public service, before the given time and
+    /// have not logged in.
     mutating func findOverdue(startedBeforeMilliseconds: Int64) -> [UnsafeMutablePointer<ClientConnection>] {
         let connections = members.sorted { $0.key < $1.key }.map(\.value.connection)
         for connection in connections { update(connection) }

@@ -7,9 +7,9 @@ import A2TLS
 
 /// The progress of a rotation on this node, in FILE.rotation beside the secret.
 struct RotationState {
-    /// The digest of the last rotation record that was carried out.
+    /// The digest of the last rotation record that this node has applied to its files.
     var digest = ""
-    /// Nil once the overlap has ended.
+    /// The end of the overlap, in which the former secret is still accepted; nil once the overlap has been ended.
     var overlapEndUnixMilliseconds: Int64?
     var formerSecret: String?
     private let path: String
@@ -80,7 +80,7 @@ struct CertificateFiles {
         try install(issuer)
     }
 
-    /// When the first CA of the installed chain expires.
+    /// The earliest expiry among the CAs of the installed chain.
     func chainEndUnixMilliseconds() throws -> Int64 {
         let issuer = try Issuer(pem: Files.read(issuerPath).text)
         return SystemClock.wallMilliseconds + Int64(issuer.secondsLeft) * 1000

@@ -82,8 +82,8 @@ struct SecretKeeper: Sendable {
         node.cluster.withLock { $0.isMember && $0.clusterID != nil } && !node.isLoading && node.systemGate == nil
     }
 
-    /// Whether this node is alone and has never had data. It then joins a cluster that dials it, which a stored record
-    /// would prevent.
+    /// Whether this node is alone and has never had data. Such a node joins a cluster that dials it, and storing its
+    /// key in the records would prevent that.
     private var isUnused: Bool {
         node.memberNodes.count == 1 && !trust.demandsInvitation && node.statistics.counts.frames == 0
             && node.persistence.withLock { $0.keysLoaded == 0 && $0.framesReplayed == 0 }
@@ -95,7 +95,7 @@ struct SecretKeeper: Sendable {
         for secret in Rotation.Secret.allCases {
             attempt(secret.field, value: current.fields[secret.field]) { keeper in
                 if try keeper.rotator.follow(secret, in: current, key: keeper.key) {
-                    // The open invitations contain the former secrets.
+                    // Discard the open invitations, because they contain the former secrets.
                     keeper.control.invitations.withLock { $0 = Invitations() }
                     keeper.nextObstacleCheckMilliseconds = 0
                 }

@@ -1,4 +1,4 @@
-/// Carries out the rotations in the `ClusterRecords` on this node's files, and ends their overlap.
+/// Installs the rotated secrets of the `ClusterRecords` in this node's files, and later withdraws the former ones.
 import A2Base
 import A2NodeState
 import A2OS
@@ -26,7 +26,7 @@ struct SecretRotator {
         if path.isEmpty || secret == .password && ignoresPasswordFile {
             return "it does not use \(option(of: secret).name)"
         }
-        // Several nodes may share the directory.
+        // Name the test file after this run, because several nodes may share the directory.
         let probe = "\(path).\(node.identity.runID)"
         defer { _ = RawFile.remove(probe) }
         do { try Files.create(probe, [], permissions: 0o600) } catch {
@@ -35,8 +35,8 @@ struct SecretRotator {
         return secret == .certificates && !CertificateFiles(node.settings).hasIssuer ? Rotation.foreignCertificate : nil
     }
 
-    /// Carries out the latest rotation of `secret` in `records`, which `key` decrypts. Returns whether a file has
-    /// changed.
+    /// Installs the latest rotation of `secret` in `records`, which `key` decrypts, and ends an overlap that is due.
+    /// Returns whether a file has changed.
     func follow(_ secret: Rotation.Secret, in records: ClusterRecords, key: KeyPair) throws -> Bool {
         let path = node.settings.text(option(of: secret))
         guard !path.isEmpty else {

@@ -39,7 +39,8 @@ final class SentinelClient {
         return name != "quit"
     }
 
-    /// Without sentinel-password the port is public, and its clients may wait for a switch for any time.
+    /// Without sentinel-password the port is public, and its clients never time out, so that they can wait for
+    /// +switch-master.
     var loginState: LoginState {
         if hasGivenPassword { return .complete }
         guard isAdmitted else { return .awaited }
@@ -84,7 +85,8 @@ final class SentinelClient {
         if let message { reply.pointee.bulk(message) } else { reply.pointee.pong() }
     }
 
-    /// Without a password any is accepted, because many clients send the data port's to both ports.
+    /// Checks a login against sentinel-password. If that is not set, any password is accepted, because many clients
+    /// send the data port's password to both ports.
     private func logIn(_ user: ByteView, password: ByteView, _ now: Int64) throws(CommandError) {
         let wanted = node.settings.text(.sentinelPassword)
         if wanted.isEmpty { return }

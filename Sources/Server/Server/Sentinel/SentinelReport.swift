@@ -20,7 +20,7 @@ struct SentinelReport {
 
     private var name: String { settings.text(.sentinelName) }
 
-    /// The sentinels of this region only, because the others name another node.
+    /// The other Sentinels of this region. Those of other regions are left out, because they name another master.
     private var otherSentinels: [SentinelView.Member] {
         view.members.dropFirst().filter { $0.isInRegion && $0.entrance.sentinelPort != 0 }
     }

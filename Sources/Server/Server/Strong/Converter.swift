@@ -30,7 +30,7 @@ final class Converter {
     private var fullSinceMilliseconds: Int64?
     /// The CRDT keys of the partitions that this node copies in an adoption.
     private var source: KeyCopier?
-    /// Notices a flush, which would remove only one of a key's two copies.
+    /// Notices a flush, which fails the attempt, because it would remove only one of a key's CRDT and strong copies.
     private let flushes = ChangeFeed { _ in false }
 
     /// How long commands are watched for CROSSKEYSPACE before an adoption.

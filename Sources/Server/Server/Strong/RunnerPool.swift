@@ -12,7 +12,8 @@ import A2OS
 import A2Options
 import A2Strong
 
-/// The pool's lock guards all of it but the runner, which belongs to the thread that has taken it.
+/// One keyspace's runner and its pending events. The pool's lock guards everything but the runner, which belongs to the
+/// thread that has taken it.
 private final class RunnerSlot: @unchecked Sendable {
     let runner: Runner
     var events: [ConsensusEvent] = []
@@ -90,7 +91,7 @@ final class RunnerPool: Sendable {
     private let locks: PartitionLocks
     private let voting: VotingControl
 
-    /// This many slow scripts at once delay the other keyspaces.
+    /// The most threads. If this many keyspaces run slow scripts at once, the others wait.
     private static let threadsMax = 32
     private static let tickMilliseconds: Int64 = 100
 

@@ -163,7 +163,8 @@ final class VotingControl: Sendable {
             && SystemClock.monotonicMilliseconds < sinceMilliseconds + retireMillisecondsMax
     }
 
-    /// Closes the logs. `pause` sleeps for a few milliseconds.
+    /// Tells the disk thread to close the keyspaces' logs, and waits up to `closeMillisecondsMax` for it. `pause`
+    /// sleeps for a few milliseconds.
     func end(pause: () -> Void) {
         guard isStarted.load(ordering: .acquiring) else { return }
         diskMailbox.post(.end)

@@ -102,7 +102,8 @@ final class VotingThread {
         for event in output.events {
             switch event {
             case .changed: statusDueMilliseconds = now
-            // A failover changes the routes of all keyspaces, and the cost of the statuses grows with their number.
+            // Delay the statuses by the number of keyspaces: a failover changes all their routes, and publishing after
+            // each would take quadratic time.
             case .route: statusDueMilliseconds = min(statusDueMilliseconds, now + Int64(keyspaceCount / 16))
             case .notice(let text): control.host.logger.notice(text)
             case .warning(let text): control.host.logger.warning(text)

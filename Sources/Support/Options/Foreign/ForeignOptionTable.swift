@@ -177,7 +177,7 @@ public enum ForeignOptionTable {
             Row("--write-timeout-ms", ignored: "client-output-buffer-limit deals with clients that do not read"),
         ])
 
-    /// For the systems that keep their data on disk.
+    /// Puts a tier inside the data directory, for the earlier systems whose data could be larger than memory.
     private static func tierDefaults(_ settings: Settings, defaultDirectory: String) -> [Row.Assignment] {
         let directory = settings.source(of: .dataDir) == .standard ? defaultDirectory : settings.text(.dataDir)
         return settings.flag(.ephemeral) ? [] : [(.tierDir, directory + "/tier")]

@@ -18,7 +18,8 @@ public struct ParsedArguments: Sendable {
     public private(set) var options: [FlagValue] = []
     /// Flags of redis-server that are no options of a2.
     public private(set) var directives: [RedisConfiguration.Line] = []
-    /// The names of all flags given, with a value or without.
+    /// The names of the subcommand's own flags that were given, with a value or without. Server options are not
+    /// included.
     public private(set) var flags: Set<String> = []
     public private(set) var operands: [String] = []
     private var given: [(name: String, value: String)] = []

@@ -140,7 +140,8 @@ extension Settings {
             + redis.values.filter { !known.contains($0.key) }.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
 
-    /// The size up to which a set or hash reports a compact encoding.
+    /// The value of a Redis parameter such as hash-max-listpack-entries: a limit up to which a collection reports a
+    /// compact encoding.
     public func threshold(_ name: String) -> Int {
         let value = redis.values[name] ?? CompatibilityOptions.values.first { $0.name == name }?.value
         return value.flatMap { Int($0) } ?? 0

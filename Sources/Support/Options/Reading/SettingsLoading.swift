@@ -50,7 +50,8 @@ public struct ConfigurationFile: Sendable {
 
     public var format: ConfigurationFormat { ConfigurationFormat(path: path) }
 
-    /// `RedisConfiguration` reads such a file, and `Settings.load` does not.
+    /// Whether the name marks the file as a redis.conf. `RedisConfiguration` reads such a file, and `Settings.load`
+    /// does not.
     public var isOfRedis: Bool {
         path.lowercased().hasSuffix(".conf") || path.split(separator: "/").last?.hasPrefix("redis.conf") == true
     }

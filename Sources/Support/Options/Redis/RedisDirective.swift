@@ -82,7 +82,7 @@ public struct RedisSettings: Sendable, Equatable {
     var changed: Set<String> = []
     /// The `user` directives, as lines of an ACL file.
     public internal(set) var users: [String] = []
-    /// Where a Redis with these directives would keep its data; nil if none was given.
+    /// Where a Redis with these directives would keep its data; nil if there is no redis.conf and no flag of Redis.
     public internal(set) var directory: String?
 
     public var dumpPath: String? { path(of: values["dbfilename"] ?? "dump.rdb") }

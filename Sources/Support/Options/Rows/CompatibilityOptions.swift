@@ -4,7 +4,7 @@
 /// which can be set. Only the encoding thresholds have a use, in OBJECT ENCODING.
 
 public enum CompatibilityOptions {
-    /// Whether it is a size limit for a compact encoding. Older releases say ziplist for listpack.
+    /// Whether the parameter is a number that tunes a collection's encoding: a size limit, or list-compress-depth.
     public static func isThreshold(_ name: String) -> Bool {
         ["set-max-", "hash-max-", "zset-max-", "list-"].contains { name.hasPrefix($0) }
     }

@@ -33,7 +33,8 @@ extension OptionTable {
 }
 
 extension OptionRow {
-    /// Whether logs and reports omit the value. All nodes share the public key of the backups, but it can forge one.
+    /// Whether logs and reports omit the value. The public key of the backups is no secret among the nodes, but anyone
+    /// who has it can forge a backup.
     public var isRedacted: Bool { isSecret || option == .backupPublicKey }
 
     /// Whether the value describes one machine, so that it is expected to differ between nodes.

@@ -6,7 +6,7 @@ import A2RESPClient
 import A2ToolSupport
 
 public enum ClusterMain {
-    /// The timeout is long, because the node first dials each of its peers once more.
+    /// How long to wait after A2.INIT. The node dials each of its peers once more before it founds the cluster.
     private static let waitMillisecondsMax: Int64 = 30_000
 
     public static func run(_ arguments: ParsedArguments) -> Int32 {

@@ -1,4 +1,4 @@
-/// Stores `ClusterRecords`, and waits until each reachable member has carried them out.
+/// Stores `ClusterRecords`, and waits until each reachable member has applied them or reports a failure.
 import A2Base
 import A2NodeState
 import A2OS

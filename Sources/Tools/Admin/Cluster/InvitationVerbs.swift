@@ -10,7 +10,7 @@ import A2TLS
 import A2ToolSupport
 
 enum InvitationVerbs {
-    /// The voters may still be electing the successor of a lost owner.
+    /// How long `checkQuorums` waits for a quorum, because the voters may still be electing a new owner.
     private static let electionMillisecondsMax: Int64 = 5000
 
     static func add(_ tool: Tool) throws -> Int32 {
@@ -26,7 +26,8 @@ enum InvitationVerbs {
                 "every member has to agree on the new node's id, and \(missing.name) is unreachable: start, replace or "
                     + "remove it first")
         }
-        // In a region of its own, the new node would take all partitions and relieve no other.
+        // In a spread cluster the default is this node's region. Alone in a new region, the node would hold all
+        // partitions and relieve no other node.
         var identity = ["region": tool.value("region") ?? (survey.first.isSpread ? survey.first.region : name)]
         if let zone = tool.value("zone") {
             do { identity["zone"] = try Option.zone.row.parse(zone).text } catch {

@@ -1,4 +1,4 @@
-/// The members of a cluster in the console's reading, with the questions that precede a change of the membership.
+/// The members of a cluster and which of them show signs of life, for the tools that change or examine a cluster.
 ///
 /// Peers cannot distinguish a stopped node from one behind a network partition, so each member is also asked as a
 /// client.

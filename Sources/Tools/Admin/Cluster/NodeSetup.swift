@@ -151,8 +151,9 @@ struct NodeSetup {
         if settings.source(of: option) == .standard { set(option, value) }
     }
 
-    /// Sets the HTTP port for metrics unless the operator has. It has no TLS, so it takes no commands or passwords. It
-    /// is at a fixed offset from the client port, so that several nodes fit on one machine.
+    /// Sets the HTTP port for metrics unless the operator has. Unless http-tls is on, the port takes no commands by
+    /// default, and so no passwords. It is at a fixed offset from the client port, so that several nodes fit on one
+    /// machine.
     private mutating func openMetricsPort() {
         guard settings.source(of: .http) == .standard, let host = settings.list(.bind).first?.drop(while: { $0 == "-" })
         else { return }

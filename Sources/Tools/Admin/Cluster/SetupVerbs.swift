@@ -137,7 +137,8 @@ enum SetupVerbs {
         return ExitStatus.success
     }
 
-    /// Returns the process id. There is no time limit, because a joiner copies all data first.
+    /// Starts the node in the background, waits until it is ready, and returns its process id. There is no time limit,
+    /// because a joiner copies all data first.
     private static func start(_ setup: NodeSetup, _ tool: Tool) throws -> Int32 {
         let log = try Files.open(setup.logPath, for: .append, permissions: 0o640)
         // The variables are in the file by now, and the node must behave the same at its next start.

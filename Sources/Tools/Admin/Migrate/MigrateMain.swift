@@ -113,7 +113,7 @@ private struct MigrationRun {
         }
         guard status.number("node") != target.survey.first.id else { return }
         let runner = target.survey.members.first { $0.id == status.number("node") }
-        // Refuses to take over while the node that runs the move is a member, because two nodes must never run one
+        // Refuses to take over while the node that runs the migration is a member, because two nodes must never run one
         // switch.
         if let runner {
             throw ToolFailure.refused(
@@ -248,7 +248,8 @@ private struct MigrationRun {
                 + "until you send it REPLICAOF NO ONE")
     }
 
-    /// After a cancellation, waits until the strong keyspaces that the move had dropped have adopted their keys again.
+    /// After a cancellation, waits until the strong keyspaces that the migration had dropped have adopted their keys
+    /// again.
     private func awaitKeyspaces(_ former: [KeyspaceDefinition]) throws {
         let end = SystemClock.monotonicMilliseconds + Self.restorationMillisecondsMax
         while !former.isEmpty {

@@ -115,7 +115,8 @@ struct MigrationCheck {
         }
     }
 
-    /// Hosted services refuse some of the commands that a move uses. None of these trials changes anything.
+    /// Tries the commands that a migration needs, because hosted services refuse some of them. No trial changes
+    /// anything.
     private mutating func checkPermissions(_ connection: Connection) throws {
         func refuses(_ words: String..., on other: Connection? = nil) throws -> Bool {
             try (other ?? connection).call(words.map { Array($0.utf8) }).errorText.map(SourceServer.isRefusal) == true
@@ -215,8 +216,8 @@ struct MigrationCheck {
         }
     }
 
-    /// Samples the source with MONITOR. Once a move is under way the default is not to sample, because the nodes have
-    /// recorded the commands that they forward.
+    /// Samples the source with MONITOR. Once a migration is under way the default is not to sample, because the nodes
+    /// have recorded the commands that they forward.
     private func readWorkload() throws -> WorkloadSummary {
         let seconds =
             try tool.arguments.integer("watch", in: 0...86_400) ?? (status.phase == nil ? Self.watchSecondsDefault : 0)
@@ -276,8 +277,8 @@ struct MigrationCheck {
         }
     }
 
-    /// Accepts the keyspaces that `--strong auto` proposes. Reports an obstacle instead if the need is not proven, or
-    /// if they would cost more availability than that of the affected keys.
+    /// Accepts the keyspaces that `--strong auto` proposes. Reports an obstacle instead if the need is not proven, if a
+    /// keyspace would be a whole database, or if the cluster has fewer than three nodes.
     private mutating func accept(_ proposed: [KeyspaceDefinition], isProven: Bool) {
         let new = proposed.filter { !strong.keyspaces.contains($0) }
         let options = proposed.map(\.strongOption).joined(separator: " ")
@@ -300,7 +301,8 @@ struct MigrationCheck {
         strong.keyspaces = proposed
     }
 
-    /// Whether the finding prevents the move. A cluster of one node has no conflicts, so fewer findings count there.
+    /// Whether the finding prevents the migration. None does with `--strong auto`, and only a split one with `--strong
+    /// none`. A cluster of one node has no conflicts, so fewer findings count there.
     private func isObstacle(_ finding: WorkloadVerdict.Finding) -> Bool {
         if strong.proposals == .accept { return false }
         return finding.isSplit

@@ -1,4 +1,4 @@
-/// The source of a move, as the command line names it.
+/// The source of a migration, as the command line names it.
 import A2DataTools
 import A2Migration
 import A2NodeState
@@ -7,9 +7,9 @@ import A2RESPClient
 import A2ToolSupport
 
 struct MigrationSource {
-    /// The server's address, or that of a Sentinel if the order names a service.
+    /// The server's address, or that of a Sentinel for a redis+sentinel:// URI.
     let endpoint: Endpoint
-    /// With the address that the nodes use.
+    /// What the cluster is told to follow. Its address differs from `endpoint` if --source-address is given.
     private(set) var order: SourceOrder
 
     init(_ tool: Tool) throws {

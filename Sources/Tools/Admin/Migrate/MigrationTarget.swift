@@ -1,4 +1,4 @@
-/// The cluster that takes in a source, as `a2 migrate` sees it through the node that runs the move.
+/// The cluster that takes in a source, as `a2 migrate` sees it through the node that runs the migration.
 import A2Base
 import A2Console
 import A2Migration
@@ -13,7 +13,7 @@ import A2ToolSupport
 struct MigrationStatus {
     let reply: ReplyValue
 
-    /// Nil unless a move is under way.
+    /// Nil unless a migration is under way.
     var phase: MigrationState.Phase? { MigrationState.Phase(rawValue: self["phase"]) }
     var subject: String { "\(self["source"]) \(self["databases"])" }
     /// Whether a switch (in either direction) or a cancellation is in progress.
@@ -41,7 +41,7 @@ struct MigrationTarget {
         guard try connection.info()["a2_version"] != nil else {
             throw UsageError("\(connection.endpoint) is not an a2 node")
         }
-        // The tool reads the copy, while other clients' commands are forwarded.
+        // Makes this connection read the cluster's own copy, while other clients' commands are forwarded to the source.
         _ = try connection.ask("A2.READ", "LOCAL")
         survey = try MemberSurvey(connection.endpoint)
     }

@@ -23,7 +23,7 @@ struct MonitorSample {
     /// For each server, the client that a script's calls belong to.
     private var lastClients: [Int: String] = [:]
 
-    /// MONITOR slows a busy server down.
+    /// The sample ends after this many commands, because MONITOR slows a busy server down.
     private static let commandsMax = 100_000
 
     init(_ databases: DatabaseMap) { self.databases = databases }

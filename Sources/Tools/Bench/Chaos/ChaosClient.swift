@@ -72,7 +72,8 @@ final class ChaosClient {
         }
     }
 
-    /// Counts a refusal that a fault explains, and reports any other error but those in `allowed`.
+    /// Runs the commands. Counts a refusal that a fault explains, and reports any other refusal as a violation unless
+    /// its code is in `allowed`.
     private func run(_ commands: [[String]], on other: ChaosSession? = nil, allowing allowed: Set<String> = [])
         -> ChaosSession.Outcome
     {

@@ -55,7 +55,8 @@ final class ChaosCluster {
     private let interruption: StopSignals?
     private var sessions: [Int: ChaosSession] = [:]
 
-    /// The plan changes ten seconds after the members, and the partitions move after that.
+    /// Multiplies the timeout for a join or a leave. The placement plan changes ten seconds after the membership, and
+    /// the partitions move only after that.
     private static let changePatienceFactor: Int64 = 3
     private static let replaceAfterSeconds = "5"
     static let tierNodeMemory = "256mb"
@@ -212,8 +213,8 @@ final class ChaosCluster {
         }
     }
 
-    /// Reports a violation if the member has counted diverged keys or forks. Anti-entropy repairs them, so only the
-    /// counters show them, and these are lost when the process ends.
+    /// Reports a violation if the member has counted diverged keys or forks. Anti-entropy repairs the data, so only the
+    /// counters show them. Call before a kill, which resets the counters.
     func checkCounters(of member: Member) throws(ToolFailure) {
         let info = try readInfo(of: member)
         for name in ["a2_keys_diverged", "a2_forks"] where (info.integer(name) ?? 0) > 0 {

@@ -7,7 +7,7 @@ enum ExpectedEffect: Sendable {
     case removed
     /// An error reply said that the write had no effect.
     case refused
-    /// UNCERTAIN, or no reply: at most once.
+    /// The reply was UNCERTAIN, or there was none. The element may be absent, or present once.
     case unknown
 }
 

@@ -48,7 +48,7 @@ struct LedgerKey: Hashable, Sendable {
 
     /// With `pads`, the elements of half the keys get leading zeros, which makes these keys large enough for the tier.
     private func text(of element: Int, pads: Bool) -> String {
-        // The reads of the other kinds name their elements.
+        // These three kinds are never padded, because their checks look for the plain number.
         let isListed = ![.user, .quorum, .hyperloglog].contains(kind)
         let isPadded = pads && isListed && group % Self.generationGroups < Self.generationGroups / 2
         return String(repeating: "0", count: isPadded ? Self.paddingBytes : 0) + "\(element)"

@@ -1,4 +1,4 @@
-/// The node queries of `converge`: identity, equality with others, and replication backlog.
+/// The node queries of `converge`: identity, equality with others, and writes not yet replicated.
 import A2Base
 import A2LoadGenerator
 import A2OS
@@ -53,7 +53,8 @@ struct ConvergeConnections {
         return values
     }
 
-    /// Whether all nodes are equal, by digest or, if a node has none, by the values of the keys.
+    /// Whether all nodes are equal, by digest or, if a node has none, by the values of the keys. In a spread cluster,
+    /// only the holders of each partition are compared.
     func areEqual(_ nodes: [ConvergeNode], prefix: String, count: Int) throws(ToolFailure) -> Bool {
         if nodes.allSatisfy(\.hasDigest), nodes.contains(where: \.isSpread) { return try areCopiesEqual() }
         if nodes.allSatisfy(\.hasDigest) {

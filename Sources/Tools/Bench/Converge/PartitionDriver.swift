@@ -1,4 +1,4 @@
-/// Creates and heals the network partitions of `--partition`, and measures the backlog meanwhile.
+/// Creates and heals the network partitions of `--partition`, and measures the unreplicated writes.
 import A2Base
 import A2LoadGenerator
 import A2OS
@@ -43,7 +43,7 @@ final class PartitionDriver: Sendable {
     var outcomes: [Outcome] { found.withLock { $0.outcomes } }
     var peak: ConvergeConnections.Backlog { found.withLock { $0.peak } }
 
-    /// Runs until the load ends, and heals every partition before returning.
+    /// Runs until the load ends, and heals the current network partition before returning.
     func drive(_ board: RunBoard) throws(ToolFailure) {
         let connections = try ConvergeConnections(nodes)
         while board.startNanoseconds == 0, !board.isStopped { Pause.seconds(0.002) }
@@ -93,7 +93,7 @@ final class PartitionDriver: Sendable {
         }
     }
 
-    /// Sets every link across the partition, at both ends.
+    /// Sets every link across the network partition to `state`, at both ends.
     private func set(
         _ plan: PartitionPlan, _ state: String, _ connections: ConvergeConnections
     ) throws(ToolFailure) {
@@ -104,7 +104,7 @@ final class PartitionDriver: Sendable {
         }
     }
 
-    /// Heals the partition, and waits until each side has the other's writes.
+    /// Heals the network partition, and waits until each side has the other's writes.
     private func finish(
         _ outcome: Outcome, _ connections: ConvergeConnections, _ board: RunBoard
     ) throws(ToolFailure) {

@@ -1,7 +1,7 @@
 /// Collects the calls of all clients, and chooses which object of each kind they use.
 ///
 /// The search for an order takes time exponential in the calls that are open at once, and a call with an unknown outcome
-/// stays open for ever. So an object has a few places for open calls, and further clients get another object.
+/// stays open for ever. So an object may have only a few open calls, and further clients get another object.
 import A2Base
 import A2Linearizability
 import Synchronization

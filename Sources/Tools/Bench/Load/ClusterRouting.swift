@@ -46,7 +46,7 @@ extension CommandTemplate {
     fileprivate func keyPosition(asking connection: ControlConnection) throws(ToolFailure) -> Int? {
         var passed = 0
         for arguments in commands where !isInline {
-            // Each placeholder becomes the number of its argument, which is valid as a key and as a count.
+            // Each placeholder becomes 1000 plus the position of its argument, which is valid as a key and as a count.
             let words = arguments.enumerated().map { position, pieces in
                 pieces.flatMap { piece in
                     if case .text(let text) = piece { text } else { Array("\(1000 + position)".utf8) }

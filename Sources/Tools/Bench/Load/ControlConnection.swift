@@ -1,4 +1,4 @@
-/// A blocking connection with a timeout, for one-off requests: INFO, DBSIZE, A2.DIGEST and value checks.
+/// A blocking connection with a timeout, for the requests outside the measured load: setup, polling and checks.
 import A2Base
 import A2LoadGenerator
 import A2RESP

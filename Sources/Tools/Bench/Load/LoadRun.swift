@@ -5,7 +5,7 @@ import A2OS
 import A2RESPClient
 import A2ToolSupport
 
-/// Intercepts Ctrl-C and SIGTERM. Create it once per process, before any thread starts.
+/// Intercepts Ctrl-C, SIGTERM, SIGHUP and SIGUSR1. Create it once per process, before any thread starts.
 final class StopSignals: Sendable {
     private let descriptor: Int32
 

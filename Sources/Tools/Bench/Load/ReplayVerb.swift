@@ -15,7 +15,8 @@ struct MonitorLog: ~Copyable {
     private var bytes = ByteBuffer(capacity: 1 << 16)
     private var firstNanoseconds: Int64?
 
-    /// Commands that are not replayed, because they would end or block the measurement.
+    /// Commands that are not replayed, because they would block, or would end or reconfigure the connection or the
+    /// server.
     private static let left: Set<String> = [
         "AUTH", "HELLO", "SELECT", "MONITOR", "SHUTDOWN", "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "UNSUBSCRIBE",
         "QUIT",

@@ -99,7 +99,8 @@ public struct CatalogTest: Sendable {
         return []
     }
 
-    /// The prefix that redis-benchmark gives the keys of this test, so that counters and strings are different keys.
+    /// The prefix of this test's keys, so that strings, counters, bitmaps and quotas are different keys. Strings and
+    /// counters have the prefixes of redis-benchmark.
     var keyPrefix: String {
         switch name {
         case "incr", "decr", "incrby": "counter:"

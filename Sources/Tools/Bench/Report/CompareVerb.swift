@@ -143,7 +143,7 @@ struct CompareVerb {
     }
 }
 
-/// A file of `--json`, read back.
+/// A report that `--output` has written, read back.
 struct BenchFile {
     private let runs: [JSONValue]
     private let configuration: JSONValue?

@@ -167,7 +167,7 @@ enum Zlib {
 public struct HistogramLog {
     public private(set) var text: String
 
-    /// `start` is Unix time.
+    /// `startMilliseconds` is Unix time.
     public init(startMilliseconds: Int64) {
         let start = String(fixed: Double(startMilliseconds) / 1000, decimals: 3)
         text = """

@@ -1,4 +1,4 @@
-/// The JSON results that `--json` writes and `compare` reads. The schema is versioned, and fields are only added.
+/// The JSON results that `--output` writes and `compare` reads. The schema is versioned, and fields are only added.
 import A2Base
 import A2LoadGenerator
 import A2OS
@@ -40,7 +40,7 @@ enum RunJSON {
         return .object(members)
     }
 
-    /// All settings that were in effect, whether given as flags or left at their defaults.
+    /// The main settings of the load, whether given as flags or left at their defaults.
     private static func settings(_ options: BenchOptions) -> JSONValue {
         let plan = options.basePlan
         let settings: JSONValue = [

@@ -1,4 +1,4 @@
-/// The result of comparing several nodes' digests, shown by `:digest` and `:show --nodes`.
+/// The result of comparing several nodes' digests, which `:digest` shows.
 import A2Base
 
 /// One key that differs between nodes.

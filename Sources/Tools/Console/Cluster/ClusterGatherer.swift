@@ -1,9 +1,9 @@
 /// Discovers and queries the nodes of a cluster, starting from the named ones.
 ///
 /// All nodes are queried concurrently, with timeouts; a node that does not answer gets a reading with the reason. A
-/// discovered node keeps its row while it is down, until it is no longer a member. A node that has peer links but
-/// does not answer at its client address is asked through one of its peers. So is one that is known to refuse clients,
-/// where a tool's connection would take a place or cause a finding.
+/// discovered node keeps its row while it is down, until it is no longer a member. A node that has peer links but does
+/// not answer at its client address is asked through one of its peers. So is one at maxclients or in protected mode,
+/// where a tool's connection would use up a reserved connection or cause a finding.
 import A2Base
 import A2Health
 import A2OS
@@ -88,7 +88,8 @@ final class ClusterGatherer {
 
     // MARK: Reading
 
-    /// Asks every known node for its names and health, and then the peers that these name.
+    /// Asks every known node for its INFO, peers and health, and then asks the newly discovered nodes too. Blocks until
+    /// all have answered or failed.
     func read() -> ClusterReading {
         let refresh = beginReading()
         while true {
@@ -370,7 +371,7 @@ final class ClusterGatherer {
         }
     }
 
-    /// The connection to a node, for requests that do not fit `ask`.
+    /// The connection to a node, for a caller that polls it or reads its timings, which `ask` does not allow.
     func link(_ place: Int) -> ClusterLink { members[place].link }
 
     /// The nodes of one of this gatherer's readings, if they have a client address.

@@ -62,7 +62,8 @@ struct ClusterQuestions {
         }
     }
 
-    /// A key's value on every node, and the replica that wrote it.
+    /// A key's value on every node that holds it, and the replica that wrote it. If the copies differ, this also finds
+    /// out whether a write is in flight or they have diverged.
     func diff(_ key: [UInt8]) -> ViewSides {
         var reading = gatherer.read()
         var sides = sides(of: key, &reading)
@@ -132,7 +133,7 @@ struct ClusterQuestions {
             answering: second.keys.sorted())
     }
 
-    /// A key's metadata, on all nodes or on the first named one.
+    /// A key's metadata on all its holders, or on one node: the first named one, or a holder if that node is none.
     func meta(_ key: [UInt8], all: Bool) -> ViewSides {
         var reading = gatherer.read()
         let holders = reading.answering.filter(holders(of: key, reading).contains)

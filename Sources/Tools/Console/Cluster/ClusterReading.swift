@@ -1,6 +1,6 @@
 /// The state that a cluster's nodes reported at one moment, which is the input of the views.
 ///
-/// These are plain values: `ClusterPoll` builds them from replies, and tests build them by hand.
+/// These are plain values: `ClusterGatherer` builds them from replies, and tests build them by hand.
 import A2Health
 import A2RESPClient
 
@@ -120,7 +120,7 @@ public struct NodeReading: Equatable {
         return place < peers.count ? place : nil
     }
 
-    /// Whether `name` is this node's label, address or id.
+    /// Whether `name` is this node's label, `fullName`, address or id.
     func isCalled(_ name: String) -> Bool {
         label == name || fullName == name || address == name || id.map { "\($0)" } == name
     }

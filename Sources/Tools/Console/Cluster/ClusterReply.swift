@@ -75,7 +75,7 @@ struct ClusterReply {
 }
 
 extension Stamp {
-    /// Parses a stamp in a reply: "1764343434343+0@2.1".
+    /// Parses a stamp in a reply: "1764343434343+0@2".
     init?(spelled text: String) {
         if text == "0" {
             self = .zero

@@ -10,7 +10,7 @@ import A2OS
 import A2RESPClient
 
 final class ClusterWatch {
-    /// The result of the last two comparisons of all partitions.
+    /// The result of the last comparison. A partition counts as diverged only if the comparison before agrees with it.
     struct Digests {
         /// The indices of the compared nodes.
         var places: [Int] = []

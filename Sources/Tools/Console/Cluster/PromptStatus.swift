@@ -1,4 +1,4 @@
-/// A short cluster status for the prompt: lag, digest agreement and down nodes.
+/// A short cluster status for the prompt: down nodes, broken links, findings, lag and digest agreement.
 ///
 /// Refreshed from the prompt's poll loop at most once a second, without blocking. A server other than a2 is queried
 /// only once.
@@ -76,7 +76,7 @@ final class PromptStatus {
         return cells
     }
 
-    /// "node-3 down 1m5s", "2 nodes cut off".
+    /// "node-3 down 1m5s", "2 nodes isolated".
     private static func away(_ nodes: [NodeReading], _ word: String, _ reading: ClusterReading) -> String {
         guard nodes.count == 1, let node = nodes.first else { return "\(nodes.count) nodes \(word)" }
         let place = reading.nodes.firstIndex(of: node)

@@ -9,7 +9,7 @@ import A2ToolSupport
 
 final class DemoCluster {
     static let regions = ["eu", "us", "ap"]
-    /// The one-way delay between two regions, indexed in the order Frankfurt, Virginia, Singapore.
+    /// The one-way delay between two regions, indexed like `regions`. They stand for Frankfurt, Virginia and Singapore.
     static let delayMilliseconds = [[0, 45, 80], [45, 0, 110], [80, 110, 0]]
 
     let processes: NodeProcesses

@@ -1,4 +1,4 @@
-/// `a2 demo`: starts the nodes, and runs the console with the commands that play failures.
+/// `a2 demo`: starts the nodes, and runs the console with extra commands for the tour and for causing failures.
 import A2Base
 import A2OS
 import A2Options

@@ -45,8 +45,8 @@ final class DemoShop: Sendable {
         return lines.map { request($0) }
     }
 
-    /// Starts a thread with a simulated client for each endpoint. The clients run until the process ends, and retry
-    /// while their node is down.
+    /// Starts one thread, which simulates a client of each endpoint in turn. The clients run until the process ends,
+    /// and retry while their node is down.
     func open(at endpoints: [Endpoint]) throws(SystemError) {
         _ = try Thread.start(name: "a2-demo-load") { [self] in
             var random = SeededRandom(seed: Entropy.seed)

@@ -18,7 +18,8 @@ struct DemoTour {
         case undo
         /// A line whose error is the point of the step.
         case refused(String)
-        /// A line that changes nothing if it fails, as a RELEASE does when its keyspace gets another owner meanwhile.
+        /// A line that is tried up to three times. It changes nothing if it fails, as a RELEASE does when its keyspace
+        /// gets another owner meanwhile.
         case repeatable(String)
     }
 

@@ -115,8 +115,8 @@ struct Completion: Equatable {
         return OptionNotes.all(of: entry).first { $0.option == last }
     }
 
-    /// The local completions of the word under the cursor. Keys, fields and server settings are not included, because
-    /// they need a query.
+    /// The local completions of the word under the cursor. Keys, fields, indexes and server settings are not included,
+    /// because they need a query.
     func candidates(_ catalog: Catalog, colonCommands: [String], nodes: [String], settings: [String]) -> [String] {
         var found: [String] = []
         for subject in subjects {

@@ -35,7 +35,7 @@ extension LineEditor {
         if !added.isEmpty { decorated = .withHint }
     }
 
-    /// libedit has no setting for its labels.
+    /// The labels of libedit's history search, and the texts that are drawn over them. libedit has no setting for them.
     private static let searchLabels = [
         "bck:": "search: ", "fwd:": "search forward: ", "bck?": "not found: ", "fwd?": "not found: ",
     ]

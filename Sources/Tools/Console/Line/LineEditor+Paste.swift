@@ -10,8 +10,8 @@ struct PastedLines {
     private var former = ""
     private(set) var isUndecided = false
 
-    /// Normalizes line ends and strips control characters. Trailing line ends are dropped, so a single line still needs
-    /// Return.
+    /// Normalizes line ends and strips control characters other than tabs. A single line loses its trailing line ends,
+    /// so that it still needs Return.
     static func text(_ bytes: [UInt8]) -> [UInt8] {
         var text: [UInt8] = []
         text.reserveCapacity(bytes.count)

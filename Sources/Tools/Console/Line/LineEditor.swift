@@ -8,7 +8,7 @@ import A2OS
 import A2RESP
 import A2RESPClient
 
-/// Extensions in other files handle pasted lines and hints.
+/// Extensions in other files handle completion, hints, multi-line commands and pastes.
 final class LineEditor {
     /// Progress through Ctrl-X Ctrl-E.
     private enum Chord: Equatable {
@@ -215,7 +215,7 @@ final class LineEditor {
         a2_editor_redraw(editor)
     }
 
-    /// Handles server output and cluster status.
+    /// Prints what the server has sent, reconnects after a lost connection, and updates the cluster status.
     private func serve() {
         _ = status?.turn()
         var hasChanged = false

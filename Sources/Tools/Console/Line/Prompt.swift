@@ -40,7 +40,7 @@ struct PromptState: Equatable {
         self = PromptState(label: label, database: database)
     }
 
-    /// Whether the connection can be replaced; at most an empty MULTI must be resent.
+    /// Whether the prompt can follow MOVED to another node without losing state. An empty MULTI is sent again there.
     var mayMove: Bool { queuedCount == 0 && !hasRefusedCommand && !isWatching && !isSubscribed && !isMonitoring }
 
     /// The console can send its own commands and get normal replies.

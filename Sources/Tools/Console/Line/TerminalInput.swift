@@ -32,7 +32,8 @@ struct PasteScanner {
             searched = max(held.count - Self.end.count + 1, 0)
             return pieces
         }
-        // An escape may be a key or the start of a marker; libedit also waits for more.
+        // Holds back a tail that may be the start of a marker. That also delays a lone Escape key, which does no harm,
+        // because libedit waits for the next byte too.
         let kept = (0..<Self.begin.count).last { held.suffix($0).elementsEqual(Self.begin.prefix($0)) } ?? 0
         if held.count > kept { pieces.append(.typed(Array(held.dropLast(kept)))) }
         held.removeFirst(held.count - kept)
@@ -126,7 +127,8 @@ struct TerminalInput {
         return !bytes.isEmpty
     }
 
-    /// While type-ahead is pending, drains the terminal too; otherwise a Ctrl-C after it would be delayed.
+    /// Reads all input that waits in the terminal, if earlier input is still unconsumed. Otherwise a Ctrl-C behind that
+    /// input would be delayed.
     mutating func fillAhead() {
         guard keyAt < keys.count || !pieces.isEmpty || scanner.isInside else { return }
         var count = 0

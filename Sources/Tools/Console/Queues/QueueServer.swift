@@ -1,5 +1,5 @@
-/// The questions with which `:queues` finds and measures the queues of one server. They are ordinary reads, and a round has a
-/// bounded number of them.
+/// The requests with which `:queues` finds and measures the queues of one server.
+/// They are ordinary reads. Except for the full scan of --all, a round has a bounded number of them.
 import A2Base
 import A2OS
 import A2RESPClient
@@ -28,7 +28,7 @@ final class QueueServer {
 
     private static let candidatesMax = 100
     /// The most queues with a common prefix that the search accepts. Keys with an id, such as a list for each user, are
-    /// rarely queues.
+    /// rarely queues. The same limit applies to the consumer groups of one stream.
     private static let countPerPrefixMax = 8
     private static let jobBytesMax = 16 << 10
     private static let searchedJobsMax = 20_000

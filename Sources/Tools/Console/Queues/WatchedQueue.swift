@@ -16,7 +16,7 @@ final class WatchedQueue {
     enum Outlook: Comparable {
         /// Nothing leaves, and either nobody consumes or a job is overdue.
         case stuck
-        /// No job has left the queue so far, which a slow job could explain.
+        /// No job has left the queue during the recent samples, which a slow job could still explain.
         case unread
         case growing
         case draining(seconds: Int64)

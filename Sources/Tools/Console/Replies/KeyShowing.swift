@@ -41,7 +41,7 @@ struct KeyShowing {
         type = ViewText.plain(try session.askOwner(request("TYPE", key)).text ?? "none")
         if type == "none" { return nil }
         millisecondsToLive = try session.askOwner(request("PTTL", key)).integer.flatMap { $0 < 0 ? nil : $0 }
-        // The user may lack permission for this.
+        // The user may lack permission for MEMORY USAGE, so an error reply only leaves the size unknown.
         memoryBytes = try session.ask(request("MEMORY USAGE", key)).integer
         if let words = ValueRequests.size(type: type, key) { size = try session.askOwner(words).integer }
         value = try read(session)

@@ -10,7 +10,7 @@ final class Output {
     var isCapturing: Bool { !outer.isEmpty }
     /// The contents of enclosing captures.
     private var outer: [[UInt8]] = []
-    /// Ctrl-C arrived during output, so the rest is dropped.
+    /// Whether the rest of the output is dropped, after Ctrl-C, a termination signal or a failed write.
     private(set) var isStopped = false
     /// The error that ended output.
     private(set) var failure: SystemError?

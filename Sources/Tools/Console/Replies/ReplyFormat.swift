@@ -7,7 +7,7 @@ import A2RESPClient
 enum ReplyFormat: String, Sendable, CaseIterable {
     /// `PrettyFormat` if it handles the reply; else as `typed`, with readable UTF-8.
     case pretty
-    /// Quotes, numbers and types.
+    /// redis-cli's format on a terminal: quoted strings, numbered elements, and types such as "(integer)".
     case typed
     case raw, json, csv, table
 

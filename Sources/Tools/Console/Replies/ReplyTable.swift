@@ -1,4 +1,4 @@
-/// Replies as tables: a map has two columns, a list of maps one for each of their keys, a list its numbers.
+/// Replies as tables: two columns for a map, a column per key for a list of maps, and numbered rows for other lists.
 import A2RESP
 import A2RESPClient
 

@@ -1,6 +1,7 @@
 /// The table of console commands such as `:top`, which drives their help, completion and manual.
 ///
-/// To add one, add a row here and its implementation in Console, which does not start if one is missing.
+/// To add one, add a row here, and its implementation to `ColonCommand.all` or `ViewCommand.all`. An implementation
+/// without a row crashes the console.
 
 public struct ConsoleCommand: Sendable {
     public let name: String

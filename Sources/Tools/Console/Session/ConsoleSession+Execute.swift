@@ -84,8 +84,8 @@ extension ConsoleSession {
         return status
     }
 
-    /// Sends, waits and prints; SUBSCRIBE has several replies. `answered` is when the last arrived, so it excludes
-    /// pager time.
+    /// Sends a command, and prints its replies; SUBSCRIBE has several. `answered` is the time at which the last reply
+    /// arrived, so it excludes the time in the pager.
     private func exchange(
         _ words: [[UInt8]], on connection: Connection
     ) throws(CallFailure) -> (status: Int32, answered: Int64) {
@@ -267,7 +267,8 @@ extension ConsoleSession {
         return (words.text(0..<sign.lowerBound).trimmingBlanks, "cat " + words.text(sign.lowerBound..<end))
     }
 
-    /// Pipes any line: a command, `@NODE COMMAND` or a view. On an error no shell is started.
+    /// Runs a command, `@NODE COMMAND` or a view, and pipes its output to `shell`. No shell is started if the command
+    /// was interrupted, or has failed without any output.
     private func pipe(_ command: String, to shell: String) -> Int32 {
         guard let words = Quoting.words(of: command), !words.isEmpty else {
             return fail("Invalid argument(s)", ExitStatus.usage)

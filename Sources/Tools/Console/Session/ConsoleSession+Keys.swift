@@ -1,11 +1,11 @@
-/// Finds the nodes to SCAN: the connected server, or every shard of a Redis Cluster. An a2 node has all keys.
+/// Finds the shards that a SCAN must cover, and looks up keys, fields, indexes and settings for Tab completion.
 import A2OS
 import A2RESP
 import A2RESPClient
 
 extension ConsoleSession {
     /// The shards to scan besides the connected server. None for a replica, because users choose one to spare the
-    /// masters.
+    /// masters. An a2 node that would list only its own slots is sent A2.FORWARD, after which it lists all keys.
     func shardsToWalk() throws(CallFailure) -> [Endpoint] {
         var node = NodeReading(label: endpoint.label, address: endpoint.description)
         node.take(information: ClusterReply(try ask("INFO")).informationFields)

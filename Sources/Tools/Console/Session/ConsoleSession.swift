@@ -34,10 +34,10 @@ final class ConsoleSession {
     let isTerminalOutput: Bool
     /// Receives unsolicited messages, in batches.
     var showPushes: ([ReplyValue]) -> Void = { _ in }
-    /// The handlers for the pending replies to internal commands, oldest first. These replies arrive before that of the
-    /// user's next command.
+    /// The handlers for the pending replies to commands that the console has issued itself, oldest first. These replies
+    /// arrive before that of the user's next command.
     private var background: [(ConsoleSession, ReplyValue) -> Void] = []
-    /// Prompts for one line; nil without a terminal.
+    /// Asks the user a question and returns the answer. Nil where nobody can be asked, as in a script.
     var askLine: ((String) -> String?)?
     /// The cached connections of `@name` commands and of redirections.
     var others: [OtherNode: Connection] = [:]
@@ -49,7 +49,7 @@ final class ConsoleSession {
     var demo: Demo?
     /// Output goes to a shell command, not to the terminal.
     var isPiping = false
-    /// The server's INFO at connect time.
+    /// The server's INFO at connect time. Only an interactive session asks for it.
     private(set) var server: NodeReading?
     /// The colour of the prompt. It is kept while switching between nodes of one cluster.
     private(set) var colour: NodeColour?
@@ -269,7 +269,7 @@ final class ConsoleSession {
         if bits & Int32(A2_SIGNALLED_SUSPEND) != 0 { a2_terminal_suspend() }
     }
 
-    /// Sends an internal command and waits for its reply.
+    /// Sends a command and returns its reply without printing it. Does not follow MOVED or ASK.
     func ask(_ words: [[UInt8]], on other: Connection? = nil) throws(CallFailure) -> ReplyValue {
         do {
             let connection: Connection
@@ -286,7 +286,8 @@ final class ConsoleSession {
 
     func ask(_ words: String...) throws(CallFailure) -> ReplyValue { try ask(words.map { Array($0.utf8) }) }
 
-    /// The reply to an internal command, if it arrives in time. A late one is dropped.
+    /// The next reply, if it arrives before the monotonic `deadline`. A late reply on the prompt's connection is
+    /// dropped when it arrives.
     func reply(of connection: Connection, before deadline: Int64) -> ReplyValue? {
         if let reply = try? nextReply(connection, deadline: deadline) { return reply }
         if connection === self.connection { background.append { _, _ in } }

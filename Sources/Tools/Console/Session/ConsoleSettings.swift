@@ -17,7 +17,7 @@ struct ConsoleSettings {
     var isUnicode = true
     /// The terminal supports cursor movement.
     var hasCursor = true
-    /// Errors of the server do not end a script.
+    /// Whether a script continues after a line has failed (--no-fail).
     var goesOnAfterErrors = false
     var isQuiet = false
     /// The connection flags of the command line, without passwords, each preceded by a space.

@@ -79,7 +79,7 @@ enum InteractiveConsole {
         line.split { $0 == " " || $0 == "\"" || $0 == "'" }.map { Array($0.utf8) }
     }
 
-    /// Reconnects, which ends subscriptions and MONITOR and loses nothing else.
+    /// Ends the subscriptions or MONITOR, if there are any, by reconnecting.
     private static func leaveMode(_ session: ConsoleSession) {
         guard session.prompt.isSubscribed || session.prompt.isMonitoring else { return }
         try? session.connect()

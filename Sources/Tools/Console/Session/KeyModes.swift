@@ -98,7 +98,8 @@ enum KeyModes {
             let answers = try ask(holder, questions)
             for (index, key) in keys.enumerated() {
                 let type = types[index].text ?? "?"
-                // A key that went away meanwhile has no type; one whose measure the server refuses ends the walk.
+                // A key that went away meanwhile has no type. An error skips the key for --bigkeys, and ends the walk
+                // for the other modes.
                 if type == "none" { continue }
                 if let error = answers[index].errorText {
                     if measure == .elements { continue }

@@ -3,7 +3,8 @@ extension NodeReading {
     /// "node-1.eu".
     var fullName: String { region.isEmpty || region == label ? label : "\(label).\(region)" }
 
-    /// Nil if the address is more useful: every unnamed standalone node is node-1.
+    /// The name for the prompt. Nil for Redis, and for a standalone node with the default name, node-1, which would not
+    /// tell servers apart.
     var promptName: String? { isAnswering && (number("a2_peers") > 0 || fullName != "node-1") ? fullName : nil }
 
     func greeting(columns: Int) -> String {

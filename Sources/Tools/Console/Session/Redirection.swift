@@ -36,8 +36,8 @@ extension ConsoleSession {
     /// The most redirections that one command follows, because nodes that disagree would redirect forever.
     private static let redirectionsMax = 8
 
-    /// Returns the reply of the key's owner, or the redirection itself if following it would lose this connection's
-    /// state.
+    /// Follows the redirections that begin with `first`, and returns the final reply. Returns a redirection itself if
+    /// following it would lose this connection's state, or if CLUSTER NODES does not list its target.
     func follow(_ first: ReplyValue, of words: [[UInt8]]) throws(CallFailure) -> ReplyValue {
         var reply = first
         for _ in 0..<Self.redirectionsMax {
@@ -93,7 +93,7 @@ extension ConsoleSession {
         return shardNodes.contains(where: redirection.leads)
     }
 
-    /// Sends an internal command to the key's owner. Throws on an error reply.
+    /// Sends a command that the console issues itself, and follows MOVED and ASK. Throws on an error reply.
     func askOwner(_ words: [[UInt8]]) throws(CallFailure) -> ReplyValue {
         let reply = try follow(try ask(words), of: words)
         if let error = reply.errorText { throw .client(.refused(ViewText.plain(error))) }

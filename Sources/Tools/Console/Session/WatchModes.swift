@@ -64,7 +64,7 @@ enum WatchModes {
         while true {
             let started = SystemClock.monotonicNanoseconds
             let reply = try session.ask("PING")
-            // A node that rejects writes answers with their error, and that is a round trip too.
+            // A node that is loading or rejects writes answers PING with an error, which is a round trip too.
             if let error = reply.errorText, !["MISCONF ", "READONLY ", "LOADING "].contains(where: error.hasPrefix) {
                 return session.fail(error, ExitStatus.negative)
             }

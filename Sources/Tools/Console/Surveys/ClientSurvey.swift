@@ -147,7 +147,7 @@ final class ClientSurvey: Survey {
         for index in list.columns.indices where list.columns[index].title == order.title {
             list.columns[index].rank = 0
         }
-        // Blocked clients use little memory and send nothing, so they sort last.
+        // A note sums up the blocked clients, whose rows sort last because they use little memory and send nothing.
         let waits = Dictionary(grouping: blocked) { "\($0.client["cmd"]) \($0.client["waits-for"])".trimmingBlanks }
         let most = waits.sorted { ($1.value.count, $0.key) < ($0.value.count, $1.key) }.prefix(3)
         if !most.isEmpty {

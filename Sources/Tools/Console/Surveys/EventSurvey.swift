@@ -18,7 +18,7 @@ private struct SlowCommand {
         client = parts[4...].prefix(2).compactMap(\.text).joined(separator: " ").trimmingBlanks
     }
 
-    /// An internal command of a console.
+    /// Whether a console has issued this command itself, for its views or its command catalog.
     var isOfConsole: Bool {
         client.hasSuffix(ClusterLink.clientName)
             || client.hasSuffix(ConsoleSession.clientName) && words.hasPrefix("COMMAND")

@@ -108,7 +108,7 @@ extension PlacementReading {
 
 extension NodeReading {
     var isSpread: Bool { information["a2_spread"] == "1" }
-    /// Whether this a2 node treats its clients as Redis Cluster clients, unless they send A2.FORWARD.
+    /// Whether SCAN, KEYS and DBSIZE on this a2 node cover only its own slots, unless the client has sent A2.FORWARD.
     var listsOwnSlots: Bool {
         isAnswering && (information["cluster_enabled"] == "1" || information["a2_redirect"] == "1")
     }

@@ -132,7 +132,7 @@ final class SurveyRun {
 }
 
 extension ClusterReading {
-    /// Pairs each answering node with its result.
+    /// Pairs each node that is not silent with its result in `found`, which is keyed by address.
     func paired<Found>(with found: [String: Found]) -> [(node: NodeReading, found: Found)] {
         nodes.filter { !$0.condition.isSilent }.compactMap { node in found[node.address].map { (node, $0) } }
     }

@@ -42,7 +42,8 @@ enum SurveyCommands {
         let first = ReplicaSurvey()
         let database = invocation.context.database
         let list = invocation.gather(first, database: database) { _ in true }
-        // The second pass is one request per server, so it suits few keys only.
+        // A second pass reads the differing keys again, to rule out writes in flight. That pass sends all keys to a
+        // server in one pipeline, so it suits few keys only.
         guard (1...1000).contains(list.rows.count), list.failures.isEmpty, !invocation.context.isStopped() else {
             return invocation.show(list)
         }

@@ -1,4 +1,4 @@
-/// The last step of the drill-down: the versions of a key.
+/// The versions of a key: the deepest level that Enter opens in `:top`.
 ///
 /// Only the write-ahead log has them, and replaying it would cost a node too much, so `a2 inspect history` reads the
 /// files if a node runs on this machine. Elsewhere the key's metadata shows the writes that its value consists of.

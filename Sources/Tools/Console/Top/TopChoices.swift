@@ -38,9 +38,9 @@ struct NamedKey: Equatable {
     let database: Int
 }
 
-/// A step of the way from a prefix to the history of one key.
+/// A level that Enter opens in `:top`: the keys of a prefix, a key's value, its copies, or its history.
 enum TopLevel: Equatable {
-    /// `largest` is listed even if the scan does not reach it.
+    /// The keys that match a pattern. The key `largest` is listed even if the scan does not reach it.
     case keys(pattern: [UInt8], largest: [UInt8])
     case value(NamedKey)
     case copies(NamedKey)

@@ -79,7 +79,7 @@ extension ViewTop {
         }
         guard reading.answering.count > 1 else { return ViewCell("all well", .dim) }
         guard let digest else { return ViewCell("comparing", .dim) }
-        // Large data sets are compared less often.
+        // Shows the age of an old comparison, because large data sets are compared less often.
         let age =
             digest.ageMilliseconds < 10_000
             ? "" : " (compared \(ViewNumber.duration(seconds: digest.ageMilliseconds / 1000)) ago)"

@@ -80,7 +80,7 @@ struct ViewTop: ClusterView {
         return Array((top + body.filled(to: room) + foot).prefix(height))
     }
 
-    /// The last selectable row.
+    /// The highest value of `choices.row`: the last row of a table, or the last scroll position of a text.
     func rowMax(height: Int, _ style: ViewStyle) -> Int {
         text(style).map { $0.count - frame(height: height, style).room }
             ?? (choices.pane == .nodes ? reading.nodes.count : list?.rows.count ?? 0) - 1
@@ -205,7 +205,8 @@ struct ViewTop: ClusterView {
         return lines + (whole.rows.count > page ? [ViewLine("  \(selected + 1) of \(whole.rows.count)", .dim)] : [])
     }
 
-    /// The table comes first, then a few incidents, the selected node, the graphs, and more incidents, as room allows.
+    /// The node table, the selected node's details, the charts and the incidents. If room is short, the table has
+    /// priority, then a few incidents, the details, the charts, and more incidents.
     private func nodesPane(room: Int, _ style: ViewStyle) -> [ViewLine] {
         guard let node = nodeOrder.prefix(choices.row + 1).last else { return [] }
         let isOpened = choices.mode == .opened

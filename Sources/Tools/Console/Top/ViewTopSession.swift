@@ -130,7 +130,8 @@ final class ViewTopSession: FullScreenView {
 
     private func searchKeys(_ reading: ClusterReading) {
         let partitions = (watch.digests?.agreements ?? []).enumerated().filter { $0.element == .diverged }.map(\.offset)
-        // An empty search is retried, unless a script is waiting.
+        // Searches again if other partitions have diverged, or if the last search found no key and no script waits for
+        // the result.
         guard partitions != search?.partitions || search?.keys?.isEmpty == true && !watch.isHurried else { return }
         search.take()?.cancel()
         if partitions.isEmpty { return }

@@ -5,7 +5,7 @@ import A2RESPClient
 
 struct ViewDigest: ClusterView {
     let reading: DigestReading
-    /// A picture of all partitions.
+    /// Whether to draw a map with a sign for the state of each partition (--partitions).
     var showsPartitions = false
     /// Whether every key in flight is listed, instead of at most `inFlightMax`.
     var showsAll = false

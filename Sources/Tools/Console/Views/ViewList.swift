@@ -20,7 +20,8 @@ struct ViewList: ClusterView {
     var notes: [String] = []
     /// Displayed like a log: the first row is at the bottom, and the last column wraps.
     var isLog = false
-    /// The requested item does not exist.
+    /// Whether the survey has found a fault, such as a missing key, a differing key or a lost quorum. It makes the exit
+    /// status 1.
     var isMissing = false
     var rowsMax = Int.max
     var asked: [NodeReading] = []

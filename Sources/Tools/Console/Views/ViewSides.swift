@@ -33,7 +33,7 @@ struct SideRow: Equatable {
 }
 
 struct ViewSides: ClusterView {
-    /// "diff" or "meta".
+    /// The view's name in JSON: "diff" for --nodes, or "meta" for --meta.
     var name: String
     var key: [UInt8]
     var nodes: [NodeReading]
@@ -46,7 +46,7 @@ struct ViewSides: ClusterView {
 
     private static let stackedWidth = 14
 
-    /// The side of one node alone.
+    /// The same table with only the column of one node.
     func only(_ node: Int) -> ViewSides {
         var sides = self
         sides.nodes = [nodes[node]]

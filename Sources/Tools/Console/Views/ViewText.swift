@@ -114,7 +114,7 @@ enum ViewNumber {
         return "\(seconds / 86_400) d \(seconds / 3600 % 24) h"
     }
 
-    /// "0.8 µs", "2.4 µs", "130 µs", "1.2 ms". Two digits are more than the histograms resolve.
+    /// "0.8 µs", "2.4 µs", "130 µs", "1.2 ms". More digits would suggest a precision that the histograms lack.
     static func duration(nanoseconds: Int64, _ style: ViewStyle) -> String {
         guard nanoseconds < 100_000_000 else { return duration(milliseconds: nanoseconds / 1_000_000) }
         let (size, unit) = nanoseconds < 999_500 ? (1e3, style.sign("µs", "us")) : (1e6, "ms")

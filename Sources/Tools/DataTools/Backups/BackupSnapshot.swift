@@ -74,8 +74,9 @@ struct BackupSnapshot: SnapshotSource {
     /// The keyspace's state at `time`. Nil if no copy reaches that time, or if an adoption had not ended, so that the
     /// CRDT keys are the valid ones.
     ///
-    /// The catalog is cut together with the CRDT keys, and the keyspace's log by another clock. So the catalog decides
-    /// which keys are valid, once it has the outcome of a conversion.
+    /// The keyspace catalog is replayed to the same time as the CRDT keys, but the keyspace's log is cut by another
+    /// clock. The two can therefore disagree on whether a conversion had ended. If the catalog has the outcome, the
+    /// catalog decides.
     private static func state(of entry: KeyspaceCatalog.Entry, at time: Int64, among copies: [KeyspaceHistory]) throws
         -> [UInt8]?
     {

@@ -1,4 +1,4 @@
-/// `a2 backup list`, `verify`, `restore` and `prune`: the verbs that work on the store.
+/// `a2 backup list`, `verify`, `restore` and `prune`: the verbs that work on the stored backups.
 import A2Backup
 import A2Base
 import A2Health

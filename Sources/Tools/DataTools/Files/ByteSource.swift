@@ -60,7 +60,7 @@ final class ByteSource {
         if ownsDescriptor, let descriptor { Terminal.close(descriptor) }
     }
 
-    /// Buffers `count` bytes, at most a chunk; false if the input ends first.
+    /// Reads until at least `count` bytes are buffered; false if the input ends first.
     private func fill(_ count: Int) throws(ToolFailure) -> Bool {
         while buffer.count < count {
             guard !isAtEndOfInput else { return false }

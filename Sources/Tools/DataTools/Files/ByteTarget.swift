@@ -9,7 +9,7 @@ final class ByteTarget {
     let path: String?
     private let descriptor: Int32
     private var buffer = ByteBuffer(capacity: ByteTarget.chunkBytes)
-    /// CRC-64 of everything written so far.
+    /// The CRC-64 of everything written so far; 0 unless `keepsChecksum` is set.
     private(set) var checksum: UInt64 = 0
     private let keepsChecksum: Bool
     private(set) var byteCount = 0

@@ -32,7 +32,7 @@ struct LogFilter {
     }
 }
 
-/// An entry's position.
+/// Where the batch that contains a log entry lies, and when it was written.
 struct EntryPosition {
     let segment: UInt64
     let offset: Int

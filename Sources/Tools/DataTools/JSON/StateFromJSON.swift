@@ -43,7 +43,7 @@ final class StateFromJSON {
         head.encode(to: &bytes)
     }
 
-    /// The next object of the partition. Returns whether it was its last.
+    /// Adds the next JSON object of the partition. Returns whether that object ends the partition.
     func add(_ object: JSONObject) throws(ToolFailure) -> Bool {
         let kind = try object.text("kind")
         switch kind {

@@ -109,7 +109,7 @@ extension JSONWriter {
         if !key.element.isEmpty { field("element", key.element) }
     }
 
-    /// The place of a string key or of a part of a collection.
+    /// Writes the fields that name a string key or a part of a collection.
     mutating func place(_ key: DatabaseKey) {
         field("db", key.database)
         field("key", key.key)
@@ -243,7 +243,7 @@ extension DatabaseKey {
         recordLabel.map { "(\($0))" } ?? "\(database) \(DiffVerb.quoted(key))"
     }
 
-    /// The text that the tools print for this value.
+    /// The name that the tools print for this cell: `shownName`, and for a collection also its type and the part.
     var shown: String {
         let name = shownName
         if type == .string { return name }

@@ -38,7 +38,7 @@ public struct LiveRedis: ImportSource {
             return (shard, try KeyFetcher(connection))
         }
         if shards.count == 1 { try named.requestWholeKeyspace() }
-        // The SCAN of an a2 node leaves out the keys that the user may not read.
+        // Refuses a user who may not read all keys. The SCAN of an a2 node would silently leave the others out.
         if !tool.has("key"),
             try named.call("DUMP", "\u{1}", timeoutMilliseconds: 60_000).errorText?.hasPrefix("NOPERM") == true
         {
@@ -77,7 +77,7 @@ public struct LiveRedis: ImportSource {
                     try read(names, in: database, fetcher: fetcher, report: &report, body: body)
                     progress.show("\(report.keys) keys")
                 }
-                // A user who names keys need not be allowed to see the others.
+                // With --key the scan need not be complete, because the user may lack permission for the other keys.
                 guard cursor == nil, !tool.has("key") else { continue }
                 try asking { () throws(ClientError) in
                     try fetcher.requireCompleteScan(of: database, countBefore: keyCount, scannedCount: scannedCount)

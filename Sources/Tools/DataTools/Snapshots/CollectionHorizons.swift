@@ -37,7 +37,7 @@ struct CollectionHorizons {
         return horizons[key] ?? 0
     }
 
-    /// Returns the head of the state.
+    /// Calls `body` with each entry of a partition's state, and returns the head of that state.
     static func forEachEntry(
         in state: ByteView, partition: Int, _ body: (StateEntry) throws(ToolFailure) -> Void
     ) throws(ToolFailure) -> StateHead {

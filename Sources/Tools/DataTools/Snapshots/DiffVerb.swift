@@ -1,5 +1,5 @@
 /// `a2 snapshot diff`: two snapshots, data directories or running nodes, key by key. Only one partition of each is in
-/// memory at a time. `ValueDiff` takes over if one side is Redis.
+/// memory at a time. `ValueDiff` takes over if one side is a Redis server or an RDB file.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -56,7 +56,8 @@ public enum DiffVerb {
         if comparison.count == 0 { tool.note("no difference in \(comparison.compared) keys") }
     }
 
-    /// The part of a collection that differs. List element names are internal and are omitted.
+    /// The part of a collection that differs: its TTL, or a member or field. Empty for a list and other types whose
+    /// element names a2 generates itself.
     private static func part(_ key: DatabaseKey) -> String {
         if key.part == .deadline { return " (time to live)" }
         return [.set, .hash, .sortedSet].contains(key.type) ? " " + quoted(key.element) : ""
@@ -183,7 +184,8 @@ struct SnapshotComparison {
         if differences.count < limit { differences.append(difference) }
     }
 
-    /// The keys that exist now.
+    /// The selected cells that are visible now. Without --meta, the cells of system records, quotas, JSON documents and
+    /// streams are replaced by summaries.
     private func keys(_ bytes: ByteView, _ partition: Int) throws(ToolFailure) -> [DatabaseKey: KeyedState] {
         var found: [DatabaseKey: KeyedState] = [:]
         if bytes.isEmpty { return found }

@@ -1,4 +1,4 @@
-/// Exports a strong keyspace with deadlines in Unix time. Its own time differs from that once a clock has been set.
+/// Exports a strong keyspace with deadlines in Unix time, from which a step of a clock separates the keyspace's time.
 import A2Base
 import A2CRDT
 import A2Keyspace
@@ -6,7 +6,7 @@ import A2Strong
 import A2ToolSupport
 
 extension KeyspaceState {
-    /// `offset` is the lead of the keyspace's time, in milliseconds.
+    /// `offset` is the keyspace's time minus Unix time, in milliseconds.
     func exportInUnixTime(offset: Int64) throws(ToolFailure) -> [UInt8] {
         let state = withExtendedLifetime(self) { StateExport.whole(partition) }
         if offset == 0 { return state }

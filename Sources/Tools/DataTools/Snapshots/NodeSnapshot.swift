@@ -79,8 +79,9 @@ final class NodeSnapshot: SnapshotSource {
 
     func holding() -> Holding { origin.holding }
 
-    /// Waits for the end of a conversion, during which the keys exist twice. One that makes no progress ends by itself,
-    /// unless its keyspace has no quorum.
+    /// The open strong keyspaces. Waits for the end of any conversion, during which the keys exist twice. A conversion
+    /// that makes no progress ends by itself unless its keyspace has no quorum, so the wait fails only after a minute
+    /// in which a keyspace has no owner.
     func keyspaces() throws(ToolFailure) -> [OpenKeyspace] {
         var end = SystemClock.monotonicMilliseconds + Self.quorumWaitMillisecondsMax
         while true {
@@ -123,7 +124,8 @@ final class NodeSnapshot: SnapshotSource {
             progress.show("partition \(partition + 1) of \(Slots.partitionCount), \(digest.keys) keys")
         }
         progress.end()
-        // A restore distinguishes strong keys from CRDT keys by the catalog.
+        // A restore tells strong keys from CRDT keys by the exported catalog, so that catalog must list exactly the
+        // keyspaces that were exported.
         guard try keyspaces() == strong().keyspaces else {
             throw .refused("a strong keyspace was created or dropped during the export: run it again")
         }

@@ -8,7 +8,8 @@ import A2RESPClient
 import A2Storage
 import A2ToolSupport
 
-/// Has empty states in place of the other partitions, whose sections may contain parts of a copy.
+/// Replaces the state of each partition outside `partitions` by an empty one, because the source may have an incomplete
+/// copy of it.
 private struct PartialSnapshot: SnapshotSource {
     let source: any SnapshotSource
     let partitions: PartitionSet

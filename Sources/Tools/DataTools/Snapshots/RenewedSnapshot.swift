@@ -1,8 +1,9 @@
 /// A snapshot with all stamps replaced, as if one node had written everything now.
 ///
-/// For a cluster whose stamps are ahead of its wall clocks. A hybrid clock never goes back before a stamp it has
-/// observed, and passes it on to peers, so the only remedy is a directory with no old stamps. It is also the start of every
-/// new cluster that is restored from another, so the shares of quotas and the votes of keyspaces pass to that one node.
+/// This repairs a cluster whose stamps are ahead of its wall clocks. A hybrid clock never goes back before a stamp that
+/// it has observed, and passes that stamp on to peers, so the only remedy is a directory with no old stamps. Every new
+/// cluster that is restored from another also starts from such a snapshot, so the shares of quotas and the votes of
+/// keyspaces pass to that one node.
 import A2Base
 import A2CRDT
 import A2Commands

@@ -79,7 +79,7 @@ public enum RestoreVerb {
         if tool.isJSON || tool.has("dry-run") || !tool.isQuiet {
             plan.report(path, strongKeyCount: strong?.strongKeyCount ?? 0, tool)
         }
-        // In a new cluster, the node recovers its keyspaces by itself.
+        // Warns only if the node keeps the id of its old cluster. In a new cluster it recovers its keyspaces by itself.
         for name in strong?.keyspaces.map(\.definition.name) ?? []
         where SnapshotDescription.origin(survey.footer)?.clusterID != nil {
             tool.warn(
@@ -208,7 +208,7 @@ enum WriteReport {
     }
 }
 
-/// The identity that the node of a restored directory gets.
+/// Chooses the identity of a restored node, and writes its data directory.
 struct RestorePlan {
     private let survey: SnapshotSurvey
     private let owner: LogOwner

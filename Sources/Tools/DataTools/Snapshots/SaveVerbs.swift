@@ -109,7 +109,7 @@ public enum ConvertVerb {
         let format = try tool.format(of: tool.value("output") ?? "")
         let path = try tool.output(isText: format != .binary)
         var source = try SnapshotOpening.file(try tool.operand(0, "FILE"))
-        // The other formats record which partitions they have.
+        // Only RESP output needs --partial for a part of the data. The other formats record which partitions they have.
         if format == .resp { source = source.restricted(to: try source.partitions(tool)) }
         let header = try source.description.header
         let target = try SnapshotOpening.target(path, format: format, header: header, now: SystemClock.wallMilliseconds)

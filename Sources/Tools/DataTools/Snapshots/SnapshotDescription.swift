@@ -31,7 +31,7 @@ public protocol SnapshotSource {
     var description: SnapshotDescription { get throws(ToolFailure) }
     /// Yields every section in ascending order and returns the footer. Repeatable unless the source is a pipe.
     func forEachSection(_ body: SectionBody) throws(ToolFailure) -> SnapshotFooter
-    /// One partition's state, for comparing two snapshots side by side; empty if absent.
+    /// One partition's state, out of order; empty if the snapshot has no section for it.
     func state(_ partition: Int) throws(ToolFailure) -> [UInt8]
     /// The partitions that its node held.
     func holding() throws(ToolFailure) -> Holding

@@ -1,5 +1,6 @@
 /// Snapshots as JSON: one object per line, or one array of the same objects. The first is the header and the last the
-/// footer, with the partitions in between. Converting back gives an identical file.
+/// footer, with the partitions in between. Converting back gives an identical file, except that the text omits the
+/// format level, so the result always has `FormatLevel.base`.
 import A2Base
 import A2Keyspace
 import A2Storage

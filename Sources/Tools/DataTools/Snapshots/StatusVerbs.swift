@@ -1,4 +1,4 @@
-/// `a2 snapshot status` and `verify`: print a snapshot's metadata and check it.
+/// `a2 snapshot status` and `verify`: describe a snapshot or the history in a data directory, and check a snapshot.
 import A2Base
 import A2CRDT
 import A2Keyspace

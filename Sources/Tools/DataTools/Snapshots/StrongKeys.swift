@@ -71,7 +71,7 @@ struct StrongKeys {
     /// The keyspaces under whose prefixes CRDT keys are left out.
     var hiding: [OpenKeyspace] = []
 
-    /// Takes the state of a keyspace's own partition.
+    /// Takes the exported state of a whole keyspace, and sorts its cells by the hash partition of their keys.
     mutating func add(keyspace state: [UInt8]) throws(ToolFailure) {
         try state.withView { (state) throws(ToolFailure) in try add(state) }
     }

@@ -1,4 +1,4 @@
-/// `a2 snapshot diff` with Redis as one side. It keeps a fingerprint of each key of the first side in memory.
+/// `a2 snapshot diff` with a Redis server or an RDB file as one side. Keeps a fingerprint of each left key in memory.
 import A2Base
 import A2CRDT
 import A2Commands

@@ -68,7 +68,8 @@ final class WriteCheck {
         }.map(\.name)
     }
 
-    /// Call after the last write. Fails if keys are missing that no client can be shown to have deleted.
+    /// Call after the last write. Fails if a node evicts and written keys are missing, or may be. If no node evicts,
+    /// missing keys count as deleted by clients.
     func finish(_ tool: Tool) throws(ToolFailure) {
         if !evictingNodes.isEmpty { MachineFacts.pause(milliseconds: 1000) }
         try lookUpKeys(thenSelecting: 0)

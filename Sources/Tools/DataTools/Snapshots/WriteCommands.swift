@@ -85,7 +85,8 @@ enum WriteCommands {
         return commands
     }
 
-    /// A node needs several times the memory of a command while it runs it. Each slice but the last has whole pairs.
+    /// Splits the parts of a collection into slices of about 1 MB, without splitting a pair, because a node needs
+    /// several times the memory of a command while it runs it.
     static func slices(of parts: [[UInt8]]) -> [ArraySlice<[UInt8]>] {
         let bytesMax = workLimit(1 << 20, small: 1 << 10)
         var slices: [ArraySlice<[UInt8]>] = []

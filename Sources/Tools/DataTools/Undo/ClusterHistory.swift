@@ -12,8 +12,8 @@ import A2Storage
 import A2ToolSupport
 
 final class ClusterHistory {
-    /// The time up to which the log of a backup is replayed. The unpacked copy has little beyond that time, so the
-    /// replay ends at the last write dated before it, even if a clock that was set back dated earlier writes later.
+    /// The time up to which the log of a backup is replayed. The replay includes the whole log up to the last batch
+    /// that is dated before that time, even earlier batches that have a later date because the clock was set back.
     struct BackupCut {
         let unixMilliseconds: Int64
         let clock: BatchClock
@@ -71,10 +71,10 @@ final class ClusterHistory {
             "\(connection.endpoint) keeps no history (--ephemeral): give the data directory of a node that does")
     }
 
-    /// Collects the members' skip-write lines, in `Quarantine`'s text. The author of a skipped write skips it only
-    /// after the repair, so its history could bring the write back.
+    /// Collects the skip-write lines of all members' `Quarantine` files, for the replay of every history. A node that
+    /// has applied such a write adopts the line only after the repair, so its own files could bring the write back.
     ///
-    /// The first line for a write decides, so the lines that forbid decoding come first.
+    /// The first line for a write decides, so the "opaque" lines, which forbid decoding the frame, come first.
     private static func skippedWrites(in session: ClusterSession) -> [String] {
         let lines = session.members.flatMap { member in
             // Most nodes have no such file.
@@ -114,14 +114,15 @@ final class ClusterHistory {
                 in: source.directory, kind: source.cut != nil ? .backup : isCopy ? .copy : .live, isSelected)
         }
         guard sources.count > 1 else { return copies }
-        // The log that would win an election has every acknowledged write.
+        // Backups are ranked as in an election, because the log that would win has every acknowledged write.
         if sources[0].cut != nil { return copies.sorted { $0.last > $1.last } }
         return try copies.map { (copy: $0, progress: try $0.progress()) }.sorted { $0.progress > $1.progress }.map(
             \.copy)
     }
 
-    /// The node may delete its oldest files, or the folder of a keyspace, while they are read. Only the folders that are
-    /// incomplete are then listed and read again, so a keyspace that has been dropped meanwhile is left out.
+    /// Copies a member's history into a temporary directory. The member may delete its oldest files, or the folder of a
+    /// keyspace, while they are read. Only the folders that are incomplete are then listed and read again, so a
+    /// keyspace that has been dropped meanwhile is left out.
     private func fetch(_ member: ClusterSession.Member, _ session: ClusterSession, since: Int64, _ tool: Tool) throws
         -> DirectoryCopy
     {

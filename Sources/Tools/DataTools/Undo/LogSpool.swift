@@ -1,5 +1,5 @@
-/// The records of a log, sorted into shares of its partitions in a temporary file without a name. With it, a replay that
-/// takes one share at a time reads the log once.
+/// The entries of a log, sorted by share (a range of partitions) in a temporary file without a name.
+/// With this file, a replay that takes one share at a time reads the log only once.
 import A2Backlog
 import A2Base
 import A2Execution
@@ -33,7 +33,8 @@ final class LogSpool {
 
     deinit { disk.close(file) }
 
-    /// A record goes whole to each share that it concerns, because a transaction is included whole or not at all.
+    /// Adds a log entry whole to each share that it concerns, because a replay includes a transaction whole or not at
+    /// all.
     func add(kind: Int, _ content: ByteView, unixMilliseconds: Int64) throws {
         var concerned = PartitionSet()
         switch try LogEntryContent(checking: kind, content) {

@@ -236,7 +236,8 @@ private struct Flush {
         return flushes
     }
 
-    /// `parts` are in log order. In a spread cluster all homes carry out one flush side by side.
+    /// Groups `parts`, which are in log order, into flushes. In a spread cluster all homes flush their partitions at
+    /// the same time, so the parts of one flush have several authors and any order.
     private static func lastFirst(of parts: [Part], isSpread: Bool) -> [Flush] {
         var flushes: [Flush] = []
         for part in parts {

@@ -1,5 +1,5 @@
-/// The plan of an undo: each past key compared with the running node. Planning changes nothing, and carrying it out
-/// writes only the keys that it counted.
+/// The plan of an undo: each past key compared with the running node.
+/// Planning changes nothing, and `carryOut` writes only the keys that the plan has chosen.
 
 import A2Base
 import A2CRDT
@@ -55,7 +55,7 @@ struct UndoPlan {
 
     private static let bytesPerPart = 48
 
-    /// The verdicts that any key has.
+    /// The tallies of the verdicts that at least one key has got.
     var tallies: [Verdict: Tally] {
         Dictionary(uniqueKeysWithValues: zip(Verdict.allCases, counts).filter { $1.count > 0 })
     }

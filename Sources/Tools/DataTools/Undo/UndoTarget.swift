@@ -49,8 +49,8 @@ struct UndoTarget {
         _ = try connection.ask("WAITAOF", "1", "0", "\(Self.patienceMilliseconds)")
     }
 
-    /// Describes the node's full disk, or nil. Available before the history is read, which such a node may have
-    /// deleted.
+    /// An error message if the node's disk is full; otherwise nil. Callers check this before they read the history,
+    /// because a node with a full disk may have deleted its history.
     var fullDisk: String? { fullDisk(in: info) }
 
     private func fullDisk(in info: InfoText) -> String? {
@@ -73,7 +73,7 @@ struct UndoTarget {
                 "an earlier undo has not reached all copies, and a member that is unreachable may have some of its keys. Lists would "
                 + "get their elements twice when it returns: bring it back or remove it first, or add --force"
         }
-        // In a spread cluster the keys go to many nodes.
+        // The memory is not checked in a spread cluster, where the keys go to many nodes.
         guard !isForced, !present.isSpread, let limit = info.integer("maxmemory"), limit > 0 else { return nil }
         let tierBytes = (info.integer("a2_tier_max_bytes") ?? 0) - (info.integer("a2_tier_bytes") ?? 0)
         let room =

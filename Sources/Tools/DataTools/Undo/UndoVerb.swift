@@ -312,7 +312,8 @@ public enum UndoVerb {
         }
         let (confirmed, peers) = try target.confirmations()
         report.peersConfirmed = confirmed
-        // The record does not reach a holder of spread keys in their order, so it stays while a copy is missing.
+        // With spread data, the mark of an undo under way stays while a copy is missing, because the mark's removal is
+        // not ordered with the keys, and could reach a holder before them.
         if confirmed >= peers || !target.present.isSpread { try target.noteUndo(isUnderWay: false) }
         do throws(ToolFailure) { try writer.check.finish(report.tool) } catch {
             throw ToolFailure.refused(

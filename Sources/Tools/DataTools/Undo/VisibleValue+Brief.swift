@@ -15,7 +15,7 @@ extension VisibleValue {
 
     var brief: String {
         guard case .collection(let type, let parts) = self, type != .json else { return LogText.shown(parts[0]) }
-        // A stream's cells are internal, so show entry IDs.
+        // Shows a stream by the IDs of its entries, because its cells are encoded and also hold its groups.
         let shown =
             type != .stream
             ? parts

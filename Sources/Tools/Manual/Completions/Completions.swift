@@ -1,4 +1,4 @@
-/// Completions for bash, zsh and fish, rendered from the tables. The repository keeps the output.
+/// Completion scripts for bash, zsh and fish, rendered from the subcommands and options. The output is checked in.
 import A2Commands
 import A2Console
 import A2Health

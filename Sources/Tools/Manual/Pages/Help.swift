@@ -1,4 +1,4 @@
-/// Help, rendered from the tables.
+/// The texts of `a2 help` and --help, rendered from the subcommands, the server options, the guides and the findings.
 import A2AdminCommands
 import A2Console
 import A2Health

@@ -1,4 +1,4 @@
-/// The page of a tool, such as a2-bench(1): its verbs and flags, and the notes its table has.
+/// The manual page of a tool, such as a2-bench(1): its verbs, its flags and its `ManualNotes`.
 import A2Options
 
 enum ToolPages {

@@ -43,7 +43,7 @@ struct CutsEntered {
     private(set) var position: UInt64 = 0
     /// No write in the log is later than this.
     private var newsMilliseconds = Int64.max
-    /// Writes were logged after the cuts.
+    /// Other entries have been logged since the cuts were last logged.
     private var hasNews = false
 
     mutating func noteNews(upTo position: UInt64, latestMilliseconds: Int64) {

@@ -1,4 +1,4 @@
-/// The progress of departed replicas, from their removal until their names can be reused.
+/// The progress of departed replicas, from their removal until their replica ids can be reused.
 import A2Base
 import A2PeerWire
 
@@ -18,8 +18,9 @@ struct Departures {
 
     var isEmpty: Bool { unfinished.isEmpty }
 
-    /// Returns whether all members have to be asked anew, which is so whenever they change. A joiner may have writes that
-    /// no other member has, and a node that is gone may have passed some on to a member that had already answered.
+    /// Adds departed replicas, and returns whether all members have to be asked anew: during a departure, they must be
+    /// whenever the members change. A joiner may have writes that no other member has, and a node that is gone may have
+    /// passed some on to a member that had already answered.
     mutating func update(adding gone: [Replica], members present: [MemberEntry]) -> Bool {
         let isUnchanged = present.elementsEqual(members) {
             $0.replica == $1.replica && $0.incarnation == $1.incarnation

@@ -2,7 +2,8 @@
 ///
 ///     decided → asking → confirming → opening → decided
 ///
-/// A node that has waited long enough skips the confirmation. A node that is barred from writing is decided at once.
+/// A node that has waited long enough skips the confirmation. A node that is barred from writing goes to `decided` at
+/// once.
 import A2Base
 import A2Execution
 
@@ -66,8 +67,8 @@ struct WriteRecovery {
         phase = .confirming
     }
 
-    /// Records whether all peers have answered. If some have not, a complete disk does not end an earlier doubt,
-    /// because another run may have used the replica id before.
+    /// Records whether all peers have answered. If some have not, a complete disk does not clear `isUnsure`, because
+    /// another run may have used the replica id before.
     mutating func noteAnswers(areComplete: Bool) { isUnsure = !areComplete && (isUnsure || !isWhole) }
 
     mutating func prepareOpening() {
