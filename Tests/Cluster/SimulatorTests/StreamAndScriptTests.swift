@@ -118,7 +118,7 @@ import Testing
         ledger.formUnion(ledger)
         #expect(ContinuousClock.now - start < .seconds(20))
         #expect(progress.handedOut.contains(StreamID(count, 0), lane: 0))
-        #expect(progress.handedOut.spans.count == (isAscending ? Int(count) : 1))
+        #expect(progress.handedOut.spans.count == count)
         #expect(ledger.numbers.count == 50_000 && ledger.number(of: 7) == 150_007)
     }
 }

@@ -239,13 +239,23 @@ public struct GroupProgress: StreamCellValue {
 
     public init(_ reader: inout ByteReader) {
         epoch = reader.varint()
+        var unordered: [StreamSpans.Span] = []
         while reader.isValid, !reader.isAtEnd {
             let lane = UInt16(truncatingIfNeeded: reader.varint())
             let low = reader.streamID()
             let high = reader.streamID()
-            // Every release writes the spans in order. Inserting others, from a forged RESTORE, would take quadratic time.
-            if let last = handedOut.spans.last, (lane, low) < (last.lane, last.ids.lowerBound) { break }
-            if low <= high { handedOut.insert(low...high, lane: lane) }
+            guard low <= high else { continue }
+            if let last = handedOut.spans.last, (lane, low) < (last.lane, last.ids.lowerBound) {
+                unordered.append(StreamSpans.Span(lane: lane, ids: low...high))
+            } else {
+                handedOut.insert(low...high, lane: lane)
+            }
+        }
+        // Only a forged RESTORE has spans out of order. Inserting each in its place would take quadratic time.
+        if unordered.isEmpty { return }
+        unordered += exchange(&handedOut, with: StreamSpans()).spans
+        for span in unordered.sorted(by: { ($0.lane, $0.ids.lowerBound) < ($1.lane, $1.ids.lowerBound) }) {
+            handedOut.insert(span.ids, lane: span.lane)
         }
     }
 
