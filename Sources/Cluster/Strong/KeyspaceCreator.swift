@@ -237,7 +237,7 @@ struct KeyspaceCreator {
         let id = makeID(
             scanTag: (0..<KeyspaceID.scanTagCount).shuffled(using: &random).first { !usedTags.contains($0) } ?? 0)
         var wished = definition
-        wished.hashSeed = random.next()
+        wished.hashSeed = HashSeed.secret(from: random.next())
         if creation.ticket == nil, refusedNames.contains(definition.name) {
             wished.adoption = ConversionOrder(isForced: true)
         }

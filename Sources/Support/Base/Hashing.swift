@@ -1,4 +1,4 @@
-/// The three hashes: CRC16 for key slots, a keyed 64-bit hash for tables, and CRC32C for checksums.
+/// The three hashes: CRC16 for key slots, a keyed 64-bit hash for names, and CRC32C for checksums.
 import A2CIntrinsics
 
 @inlinable
@@ -6,31 +6,57 @@ public func crc32c(_ bytes: ByteView, continuing crc: UInt32 = 0) -> UInt32 {
     a2_crc32c(crc, bytes.start, bytes.count)
 }
 
-/// A keyed hash for short strings: multiply-and-fold over eight-byte words. The seed is secret to the node, so clients
-/// cannot force bucket collisions. It is not cryptographic and never appears on the wire.
+/// Seeds for `keyHash` with which clients cannot force collisions.
+public enum HashSeed {
+    /// The lowest 16 bits of such a seed.
+    fileprivate static var mark: UInt16 { 0xA2A2 }
+
+    public static func secret(from random: UInt64) -> UInt64 { random << 16 | UInt64(mark) }
+}
+
+/// A keyed hash for tables. It is not cryptographic.
+///
+/// A seed from `HashSeed.secret` enters both factors of each product, and hides the length. Any other seed gives
+/// `sharedHash`. The strong keyspaces that release 0.11 created have such seeds, so their SCAN cursors mean the same to
+/// voters of both releases.
 @inline(__always)
 public func keyHash(_ bytes: ByteView, seed: UInt64) -> UInt64 {
+    let isSecret = UInt16(truncatingIfNeeded: seed) == HashSeed.mark
+    return foldedHash(bytes, seed: seed, mask: isSecret ? seed &* 0x9E37_79B9_7F4A_7C15 : 0)
+}
+
+/// The hash of release 0.11, for values that peers exchange or must agree on. A change needs a new format level.
+///
+/// The seed enters only one factor of each product. A client can make the other one zero, and so choose names that
+/// collide under every seed. Do not index a table by this hash, or identify a name by it alone.
+@inline(__always)
+public func sharedHash(_ bytes: ByteView, seed: UInt64) -> UInt64 { foldedHash(bytes, seed: seed, mask: 0) }
+
+/// Multiplies and folds eight-byte words.
+@inline(__always)
+private func foldedHash(_ bytes: ByteView, seed: UInt64, mask: UInt64) -> UInt64 {
     let count = bytes.count
-    var state = seed ^ (UInt64(truncatingIfNeeded: count) &* 0x9E37_79B9_7F4A_7C15)
+    let whitening = mask ^ 0xA076_1D64_78BD_642F
+    var state = seed ^ (UInt64(truncatingIfNeeded: count) &* (mask ^ 0x9E37_79B9_7F4A_7C15))
     if count >= 16 {
         var at = 0
         while at + 16 <= count {
-            state = fold(bytes.word64(at: at) ^ 0xA076_1D64_78BD_642F, bytes.word64(at: at + 8) ^ state)
+            state = fold(bytes.word64(at: at) ^ whitening, bytes.word64(at: at + 8) ^ state)
             at += 16
         }
         if at < count {
             state = fold(
-                bytes.word64(at: count - 16) ^ 0xE703_7ED1_A0B4_28DB, bytes.word64(at: count - 8) ^ state)
+                bytes.word64(at: count - 16) ^ mask ^ 0xE703_7ED1_A0B4_28DB, bytes.word64(at: count - 8) ^ state)
         }
     } else if count >= 8 {
-        state = fold(bytes.word64(at: 0) ^ 0xA076_1D64_78BD_642F, bytes.word64(at: count - 8) ^ state)
+        state = fold(bytes.word64(at: 0) ^ whitening, bytes.word64(at: count - 8) ^ state)
     } else if count >= 4 {
         let low = UInt64(bytes.word32(at: 0))
         let high = UInt64(bytes.word32(at: count - 4))
-        state = fold((low | high << 32) ^ 0xA076_1D64_78BD_642F, state ^ 0x8EBC_6AF0_9C88_C6E3)
+        state = fold((low | high << 32) ^ whitening, state ^ 0x8EBC_6AF0_9C88_C6E3)
     } else if count > 0 {
         let word = UInt64(bytes[0]) | UInt64(bytes[count >> 1]) << 8 | UInt64(bytes[count - 1]) << 16
-        state = fold(word ^ 0xA076_1D64_78BD_642F, state ^ 0x8EBC_6AF0_9C88_C6E3)
+        state = fold(word ^ whitening, state ^ 0x8EBC_6AF0_9C88_C6E3)
     }
     return fold(state ^ 0x5899_65CC_7537_4CC3, seed ^ 0x1D8E_4E27_C47D_124F)
 }

@@ -1,4 +1,4 @@
-/// CRC32C by instruction and by tables, and CRC16 as Redis Cluster has it.
+/// CRC32C by instruction and by tables, CRC16 as Redis Cluster has it, and the hashes of names.
 import A2Base
 import A2CIntrinsics
 import Testing
@@ -10,6 +10,26 @@ import Testing
         #expect(digits.withView { crc32c($0) } == 0xE306_9283)
         #expect(digits.withView { crc16($0) } == 0x31C3)
         #expect([UInt8](repeating: 0, count: 32).withView { crc32c($0) } == 0x8A91_36AA)
+    }
+
+    /// Each name begins with a word that makes one factor of `sharedHash` 0, -1 or 1.
+    @Test("Clients cannot choose names that collide in a table", arguments: [0, UInt64.max, 1], [8, 16, 24, 32])
+    func chosenNames(factor: UInt64, tailBytes: Int) {
+        let seed = HashSeed.secret(from: 0x1234_5678_9ABC)
+        let hashes = (0..<1000 as Range<UInt64>).map { number in
+            let block = withUnsafeBytes(of: (factor ^ 0xA076_1D64_78BD_642F, number)) { Array($0) }
+            return (block + block + block).prefix(8 + tailBytes).map(\.self).withView { keyHash($0, seed: seed) }
+        }
+        #expect(Set(hashes).count == 1000)
+    }
+
+    @Test("Peers and the keyspaces of release 0.11 keep their hash") func sharedValues() {
+        let names = ["abc", "abcdefg", "abcdefghijk", "abcdefghijklmnopqrstuvwxyz"].map { Array($0.utf8) }
+        let recorded: [UInt64] = [
+            0xF46F_44DF_50E4_5B41, 0xFDA6_8590_7DF9_5B98, 0x0C34_651C_71D7_19F6, 0x2E04_2518_EA40_20D0,
+        ]
+        #expect(names.map { $0.withView { sharedHash($0, seed: 0xA2A2) } } == recorded)
+        #expect(names.allSatisfy { $0.withView { keyHash($0, seed: 77) == sharedHash($0, seed: 77) } })
     }
 
     @Test("CRC16 is the same by tables and bit by bit, at every length")

@@ -13,7 +13,7 @@ public struct KeyBuckets {
         self.salt = salt
     }
 
-    public func hash(of name: ByteView) -> UInt64 { keyHash(name, seed: salt) }
+    public func hash(of name: ByteView) -> UInt64 { sharedHash(name, seed: salt) }
     public func bucket(ofHash hash: UInt64) -> Int { Int(hash % UInt64(count)) }
     public func bucket(of name: ByteView) -> Int { bucket(ofHash: hash(of: name)) }
 }

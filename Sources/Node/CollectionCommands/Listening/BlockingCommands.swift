@@ -141,7 +141,7 @@ extension Invocation {
             let count = source.count
             let now = nowMilliseconds
             source.visit(0..<count, reversed: end == .right) { element in
-                if turns?.isOurs(lot: keyHash(element.name, seed: 0), written: source.stamp(of: element), at: now)
+                if turns?.isOurs(lot: sharedHash(element.name, seed: 0), written: source.stamp(of: element), at: now)
                     ?? true
                 {
                     places.append(end == .left ? passed : count - 1 - passed)

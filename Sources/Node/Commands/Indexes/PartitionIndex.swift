@@ -291,7 +291,8 @@ extension PartitionVisit {
             return known
         }
         let index = PartitionIndex(
-            definition, keyCount: keyCount(database: DerivedIndex.database), seed: UInt64(randomNumber(below: .max)))
+            definition, keyCount: keyCount(database: DerivedIndex.database),
+            seed: HashSeed.secret(from: UInt64(randomNumber(below: .max)) ^ hash(of: .empty)))
         indexes.add(index)
         return index
     }

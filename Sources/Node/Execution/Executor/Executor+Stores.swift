@@ -105,7 +105,8 @@ private final class PrivatePartition {
     private let context = UnsafeMutablePointer<ExecutionContext>.allocate(capacity: 1)
 
     init(_ node: Node, _ outer: UnsafeMutablePointer<ExecutionContext>) {
-        partition.initialize(to: Partition(index: 0, replica: node.replica, hashSeed: outer.pointee.random.next()))
+        let hashSeed = HashSeed.secret(from: outer.pointee.random.next() ^ node.partitions[0].pointee.hash(of: .empty))
+        partition.initialize(to: Partition(index: 0, replica: node.replica, hashSeed: hashSeed))
         context.initialize(to: ExecutionContext(random: outer.pointee.random))
         context.pointee.nowMilliseconds = outer.pointee.nowMilliseconds
         // The grant of `runInParts` covers the handler.

@@ -61,7 +61,7 @@ final class Grouper {
     let keySlots: [Int]
     private let reducers: [Reducer]
     /// The order of the results does not depend on the hash seed, so the random seed of the process can be used.
-    private let groupKeys = TermTable(seed: UInt64(truncatingIfNeeded: Hasher().finalize()))
+    private let groupKeys = TermTable(seed: HashSeed.secret(from: UInt64(truncatingIfNeeded: Hasher().finalize())))
     /// One row for each group, in the order in which the groups first appeared.
     private var rows = RowQueue()
     /// One for each reducer of each group.
@@ -177,7 +177,7 @@ final class Grouper {
     private static func quantile(_ fraction: Double, of numbers: consuming [Double]) -> Double {
         var numbers = numbers
         let rank = max(Int((fraction * Double(numbers.count)).rounded(.up)) - 1, 0)
-        var random = SeededRandom(seed: UInt64(truncatingIfNeeded: Hasher().finalize()))
+        var random = SeededRandom(seed: HashSeed.secret(from: UInt64(truncatingIfNeeded: Hasher().finalize())))
         var range = numbers.indices
         while !range.isEmpty {
             let pivot = numbers[range.lowerBound + random.below(range.count)]

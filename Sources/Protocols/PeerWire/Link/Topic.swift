@@ -22,7 +22,7 @@ public struct Topic: Hashable, Comparable, Sendable {
     /// The form sent to peers. A long name becomes its hash, a long pattern `*`; at worst a needless message is sent.
     public var abridged: Topic {
         if name.count <= Self.nameBytesMax { return self }
-        return Topic(kind, Array((kind == .pattern ? "*" : String(name.withView { keyHash($0, seed: 0) })).utf8))
+        return Topic(kind, Array((kind == .pattern ? "*" : String(name.withView { sharedHash($0, seed: 0) })).utf8))
     }
 
     /// Whether this pattern matches a channel.

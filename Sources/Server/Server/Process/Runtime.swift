@@ -98,7 +98,7 @@ final class Runtime {
         let memory = try MemoryThread()
         let replica = settings.store?.replica ?? Replica(node: settings.nodeNumber)
         let locks = PartitionLocks(
-            replica: replica, databases: Limits.storedDatabases, hashSeed: Entropy.seed,
+            replica: replica, databases: Limits.storedDatabases, hashSeed: HashSeed.secret(from: Entropy.seed),
             pages: memory.pageSource(coldStore: settings.tier?.store))
         let backlogMemory = HugePages.mapSparse(settings.backlogBytes)
         let log = try settings.store.map { (store) throws(SystemError) in try makeLog(store.keeper, logger) }

@@ -84,7 +84,8 @@ struct ImportedSnapshot {
         let partition = UnsafeMutablePointer<Partition>.allocate(capacity: 1)
         defer { partition.deallocate() }
         return (0..<Slots.partitionCount).reduce(0) { sum, index in
-            partition.initialize(to: Partition(index: index, replica: replica, hashSeed: 1))
+            partition.initialize(
+                to: Partition(index: index, replica: replica, hashSeed: HashSeed.secret(from: Entropy.seed)))
             defer { partition.deinitialize(count: 1) }
             _ = sections.finish(index, stamp).withView { partition.pointee.reload($0, &context) }
             return sum + partition.pointee.usedBytes

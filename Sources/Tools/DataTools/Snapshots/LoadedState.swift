@@ -55,7 +55,9 @@ class PartitionReader {
 final class LoadedState: PartitionReader {
     init(_ state: ByteView, partition index: Int, at unixMilliseconds: Int64) throws(ToolFailure) {
         let partition = UnsafeMutablePointer<Partition>.allocate(capacity: 1)
-        partition.initialize(to: Partition(index: index, replica: Replica(node: 1), hashSeed: 1))
+        // The seed follows from the state, so that one file always gives its keys in the same order.
+        let hashSeed = HashSeed.secret(from: UInt64(crc32c(state)))
+        partition.initialize(to: Partition(index: index, replica: Replica(node: 1), hashSeed: hashSeed))
         super.init(partition, at: unixMilliseconds)
         if state.isEmpty { return }
         // Leaves standalone mode, in which the partition would treat concurrent writes as causally stable.

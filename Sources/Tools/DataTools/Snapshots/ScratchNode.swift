@@ -59,7 +59,8 @@ final class ScratchNode {
         backlogMemory.initializeMemory(as: UInt8.self, repeating: 0, count: Self.backlogBytes)
         for index in 0..<Slots.partitionCount {
             (memory + index * Self.strideBytes).bindMemory(to: Partition.self, capacity: 1).initialize(
-                to: Partition(index: index, replica: origin.replica, hashSeed: Entropy.seed, pages: pages))
+                to: Partition(
+                    index: index, replica: origin.replica, hashSeed: HashSeed.secret(from: Entropy.seed), pages: pages))
         }
         partitions = PartitionArray(first: memory, strideBytes: Self.strideBytes)
         for index in 0..<Slots.partitionCount { quarantine.watch(partitions[index]) }

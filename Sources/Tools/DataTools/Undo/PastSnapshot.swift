@@ -185,7 +185,7 @@ struct LaterWrites {
     }
 
     private var databases = Array(repeating: Database(), count: Limits.storedDatabases)
-    private let seed = Entropy.seed
+    private let seed = HashSeed.secret(from: Entropy.seed)
 
     func renewal(of key: VisibleKey) -> Stamp? {
         databases[key.database].renewals.isEmpty ? nil : databases[key.database].renewals[keyHash(key.name, seed: seed)]

@@ -47,7 +47,7 @@ struct UndoPlan {
     private(set) var addedCount = 0
     /// By partition and hash of the name, the keys to write, and whether each replaces what is there.
     private var writes: [[UInt64: Bool]] = Array(repeating: [:], count: Slots.partitionCount)
-    private let seed = Entropy.seed
+    private let seed = HashSeed.secret(from: Entropy.seed)
     private let examplesMax: Int
     private let needsStrongKeys: Bool
     private let payloadBytesMax: Int
@@ -80,7 +80,7 @@ struct UndoPlan {
     }
 
     private func hash(_ key: VisibleKey) -> UInt64 {
-        keyHash(key.name, seed: seed &+ UInt64(key.database) &* 0x9E37_79B9_7F4A_7C15)
+        keyHash(key.name, seed: seed &+ (UInt64(key.database) &* 0x9E37_79B9_7F4A_7C15) << 16)
     }
 
     private mutating func compare(_ partition: Int, _ target: UndoTarget) throws(ToolFailure) {
