@@ -30,6 +30,40 @@ private let start = PartitionBench.start
         #expect(nodes[1].join(state.array, fences: nodes[0].fences) == .joined(keysChanged: 200))
     }
 
+    @Test("A name with the same shared hash does not hide a deletion", arguments: [true, false], [true, false])
+    func twins(isTwinLeftOut: Bool, isWalked: Bool) {
+        // The second word cancels the difference that the lengths make.
+        let name = Array("member01".utf8)
+        let factor: UInt64 = 0x9E37_79B9_7F4A_7C15
+        let twin = name + withUnsafeBytes(of: (8 &* factor) ^ (16 &* factor)) { zip(name, $0).map(^) }
+        #expect(name.withView { sharedHash($0, seed: 5) } == twin.withView { sharedHash($0, seed: 5) })
+        let nodes = pair()
+        func writeTwin(_ milliseconds: Int64) {
+            nodes[0].write(start + milliseconds) { $0.with(twin) { $0.set(.bytes(.empty)) } }
+        }
+        if isTwinLeftOut { writeTwin(1) }
+        nodes[0].set("member01", "v", 2)
+        _ = nodes[1].take(from: nodes[0])
+        if !isTwinLeftOut { writeTwin(3) }
+        nodes[0].delete("member01", 4)
+        let bytes = state(of: nodes[0], for: nodes[1])
+        _ =
+            isWalked
+            ? nodes[1].walk(bytes, fences: nodes[0].fences) {}.outcome : nodes[1].join(bytes, fences: nodes[0].fences)
+        #expect(nodes[1].shown("member01") == "nil until -")
+        #expect(nodes[1].bench.with(twin) { $0.exists })
+    }
+
+    @Test("A state of release 0.11 lists a cell by its shared hash alone") func unpairedNames() {
+        "kept".withBytes { key in
+            let place = CellPlace(database: 0, key: key)
+            var names = StateNames(salt: 9)
+            #expect(!names.contains(place))
+            names.insert(hash: StateExport.nameHash(place, salt: 9))
+            #expect(names.contains(place))
+        }
+    }
+
     @Test("A node that counts only itself has no cut for others, nor for its own next life")
     func standaloneCut() throws {
         let bench = PartitionBench()
@@ -399,7 +433,9 @@ private let start = PartitionBench.start
             #expect(nodes[1].take(from: nodes[0]) == .joined(keysChanged: 50))
             nodes[0].set("later", "1", 100)
             let state = state(of: nodes[0], for: nodes[1])
-            #expect(state.count < 50 * 12 + 200, "the old keys were sent again: \(state.count)")
+            var fullCount = 0
+            state.withView { _ = try? StateDocument($0, databases: 16) { if case .plain = $0 { fullCount += 1 } } }
+            #expect(fullCount == 1 && state.count < 50 * 21 + 200, "\(fullCount) keys in \(state.count) bytes")
             nodes[1].set("mine", "2", 101)
             _ = nodes[1].join(state, fences: nodes[0].fences)
             #expect(nodes[1].shown("later") == "'1' until -")

@@ -21,8 +21,7 @@ public final class JoinWalk {
     private let state: ByteView
     private let document: StateDocument
     private let partition: UnsafeMutablePointer<Partition>
-    /// Salted hashes of the names in the sender's state. Never iterated, so the set's order does not matter.
-    private let names: Set<UInt64>
+    private let names: StateNames
     /// The state's cell count for each of its large collections. Never iterated, so the dictionary's order does not
     /// matter.
     private let sizes: [DatabaseKey: Int]
@@ -48,9 +47,18 @@ public final class JoinWalk {
 
     /// An upper bound of `workingBytes` before the first step. It reads the whole state.
     public static func workingBytes(toParse state: ByteView, databases: Int) -> Int {
-        var count = 0
-        _ = try? StateDocument(state, databases: databases) { _ in count += 1 }
-        return count * bytesPerName
+        let mark = (try? StateReader(state)).map { StateNames.pairMark(salt: $0.head.salt) }
+        var cellCount = 0
+        var hashCount = 0
+        var hashesPerCell = 1
+        _ = try? StateDocument(state, databases: databases) { entry in
+            switch entry {
+            case .name(let hash) where hash == mark: hashesPerCell = 2
+            case .name: hashCount += 1
+            case .plain, .general: cellCount += 1
+            }
+        }
+        return (cellCount + hashCount / hashesPerCell) * bytesPerName
     }
 
     /// The memory for each name hash. It allows for the two tables that the set has while it grows.
@@ -62,7 +70,7 @@ public final class JoinWalk {
         readAheadBytesMax: Int = .max
     ) {
         guard let salt = (try? StateReader(state))?.head.salt else { return nil }
-        var names: Set<UInt64> = []
+        var names = StateNames(salt: salt)
         var sizes: [DatabaseKey: Int] = [:]
         var run: (place: CellPlace, count: Int)?
         func endRun() {
@@ -71,7 +79,7 @@ public final class JoinWalk {
             }
         }
         func note(_ place: CellPlace) {
-            names.insert(StateExport.nameHash(place, salt: salt))
+            names.insert(place)
             if run?.place.isOfOneValue(with: place) != true {
                 endRun()
                 run = (place, 0)
@@ -82,7 +90,7 @@ public final class JoinWalk {
             switch entry {
             case .plain(let entry): note(entry.place)
             case .general(let place, _): note(place)
-            case .name(let hash): names.insert(hash)
+            case .name(let hash): names.insert(hash: hash)
             }
         }
         endRun()
@@ -129,7 +137,7 @@ public final class JoinWalk {
             keptFrom = min(keptFrom, entry.stamp)
             return
         }
-        if names.contains(StateExport.nameHash(place, salt: document.head.salt)) { return }
+        if names.contains(place) { return }
         if entry.isCold { coldStrings.add(entry) }
         workingBytes += JoinDifferences.bytes(ofAbsent: place)
         guard let collection = collection(of: place) else { return differences.absent.append(keyNames.key(of: place)) }

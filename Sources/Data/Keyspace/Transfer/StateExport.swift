@@ -11,8 +11,7 @@
 ///              | 32 place state | 48 hash(8): a cell at this place is here, and was left out
 ///
 /// The receiver's version vector advances only to the head's, which was taken before any key was exported. A slice's
-/// keys are joined with the slice's own vector, taken when it was written. Name hashes are salted, so that clients
-/// cannot craft collisions.
+/// keys are joined with the slice's own vector, taken when it was written. `StateNames` describes the hashes.
 import A2Base
 import A2CRDT
 
@@ -105,6 +104,7 @@ public struct StateExport: Sendable {
         Self.beginSlice(
             versions: partition.pointee.versions, fences: partition.pointee.causal.fences,
             settleCut: partition.pointee.settleCut, into: &out)
+        if !since.isZero { StateEntry.name(StateNames.pairMark(salt: salt)).encode(to: &out) }
         var left = bucketsMax
         var cursor = cursor
         var ahead = readAhead.take()
@@ -185,6 +185,8 @@ public struct StateExport: Sendable {
         if stamp <= since {
             out.append(Tag.name)
             out.append(littleEndian: Self.nameHash(place, salt: salt))
+            out.append(Tag.name)
+            out.append(littleEndian: StateNames.secretHash(of: place, salt: salt))
         } else if mayBeBack {
             var state = partition.pointee.state(of: entry)
             state.raiseModified(to: stamp)
@@ -218,9 +220,9 @@ public struct StateExport: Sendable {
     @inline(__always)
     static func nameHash(_ place: CellPlace, salt: UInt64) -> UInt64 {
         let seed = salt &+ UInt64(truncatingIfNeeded: place.database) &* 0x9E37_79B9_7F4A_7C15
-        let hash = keyHash(place.key, seed: seed)
+        let hash = sharedHash(place.key, seed: seed)
         if !place.isInCollection { return hash }
-        return keyHash(
+        return sharedHash(
             place.element, seed: hash &+ UInt64(place.type.rawValue) << 8 &+ UInt64(place.part.rawValue) &+ 1)
     }
 }

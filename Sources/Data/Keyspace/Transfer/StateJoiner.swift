@@ -18,8 +18,8 @@ struct StateJoiner {
     /// Whether this partition may adopt the sender's stable cut and settle cut after the join.
     private(set) var raisesCut = false
 
-    /// Salted hashes of the names of the sender's cells; filled only if `keepsNames`. Looked up, never iterated.
-    private var names: Set<UInt64> = []
+    /// The sender's cells; filled only if `keepsNames`.
+    private var names: StateNames
     private let keepsNames: Bool
     var partition: UnsafeMutablePointer<Partition>
     var context: UnsafeMutablePointer<ExecutionContext>
@@ -79,6 +79,7 @@ struct StateJoiner {
         self.head = head
         self.known = raised
         self.keepsNames = keepsNames
+        names = StateNames(salt: head.salt)
         isUnhindered = known.deferred.isEmpty && known.pendingClears.isEmpty
         let unrepaired = partition.pointee.quarantine?.unrepairedWrites(in: partition.pointee.index) ?? []
         skipped = unrepaired.filter { [head] in known.covers($0.stamp) && head.context.covers($0.stamp) }
@@ -187,7 +188,7 @@ struct StateJoiner {
             join(unraised(state), handle, rule)
         case .name(let hash):
             // The sender has this cell but omitted it. Without its name, `joinAbsent` would treat it as deleted.
-            if keepsNames, !faults.contains(.joinClearsUnsent) { names.insert(hash) }
+            if keepsNames, !faults.contains(.joinClearsUnsent) { names.insert(hash: hash) }
         }
     }
 
@@ -209,7 +210,7 @@ struct StateJoiner {
 
     /// Notes the cell's name before it is joined. Returns false if the quarantine drops its key.
     private mutating func begin(_ place: CellPlace, modified: Stamp) -> Bool {
-        if keepsNames { names.insert(StateExport.nameHash(place, salt: head.salt)) }
+        if keepsNames { names.insert(place) }
         if partition.pointee.quarantine?.drops(place, modified: modified) == true { return false }
         Activity.beginKey(place.key, database: place.database)
         trapOnPoison(in: place.key, .nameInState)
@@ -298,9 +299,7 @@ struct StateJoiner {
                         keptFrom = min(keptFrom, entry.stamp)
                         return
                     }
-                    if !names.contains(StateExport.nameHash(place, salt: head.salt)) {
-                        doubtful.append(keyNames.key(of: place))
-                    }
+                    if !names.contains(place) { doubtful.append(keyNames.key(of: place)) }
                 }
             }
             joinAbsent(doubtful)
