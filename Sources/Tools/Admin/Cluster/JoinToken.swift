@@ -78,7 +78,8 @@ extension OptionRow {
             return true
         }
         if section == "placement" { return option != .zone && option != .weight }
-        if option == .tierSize { return false }
+        // The remedies for a crash act once in each data directory, so a joiner would drop the same key again.
+        if [.tierSize, .skipWrite, .dropKey, .skipKeyspace].contains(option) { return false }
         return ["security", "memory", "persistence", "server", "monitoring", "logging"].contains(section)
             && kind != .path && option != .auditFile && !isSecret
             && !isCommandLineOnly
