@@ -112,6 +112,8 @@ import Testing
         #expect(try console(server, ["--json", "GET", "k"]).output == "\"a\\nb\"\n")
         #expect(try console(server, ["-X", "T", "SET", "T", "v"], input: "name").output == "OK\n")
         #expect(try console(server, ["GET", "name"]).output == "v\n")
+        #expect(try console(server, ["--pipe"], input: "SET k unended").output.hasSuffix("errors: 0, replies: 1\n"))
+        #expect(try console(server, ["GET", "k"]).output == "unended\n")
         let bulk = (0..<20_000).map { "SET key:\($0) \($0)\r\n" }.joined() + "INCR name\r\n"
         let piped = try console(server, ["--pipe"], input: bulk)
         #expect(piped.output.hasSuffix("errors: 1, replies: 20001\n"))

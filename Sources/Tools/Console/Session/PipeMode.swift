@@ -20,6 +20,7 @@ enum PipeMode {
         var replies = 0
         var errors = 0
         var isSent = false
+        var isLineOpen = false
         while true {
             var interests = [
                 Readiness(connection.descriptor, wantsWrite: connection.wantsWrite), Readiness(session.signals),
@@ -33,9 +34,12 @@ enum PipeMode {
                 if interests.count > 2, interests[2].isReadable, let piece = StandardInput.piece() {
                     if piece.isEmpty {
                         isSent = true
+                        // Without a line end, the ECHO would become part of the last command.
+                        if isLineOpen { connection.append(raw: [0x0D, 0x0A], expecting: 0) }
                         connection.append(
                             raw: Array("*2\r\n$4\r\nECHO\r\n$20\r\n".utf8) + end + [0x0D, 0x0A], expecting: 0)
                     } else {
+                        isLineOpen = piece.last != 0x0A
                         connection.append(raw: piece, expecting: 0)
                     }
                 }
