@@ -21,8 +21,7 @@ public struct ReplyScanner {
     private var bulkBytesRead = 0
     /// The first byte of the reply read last.
     public private(set) var type: UInt8 = 0
-    /// The reply read last was a null. This is also set for an aggregate that ends with a null, or in RESP3 contains
-    /// one.
+    /// The reply read last was a null, and not merely an aggregate that contains one.
     public private(set) var isNull = false
     /// Whether the bulk string has so far matched the argument `expected` of `scan`.
     public private(set) var isAsExpected = true
@@ -83,7 +82,8 @@ public struct ReplyScanner {
         if elementsLeft == 0 {
             elementsLeft = 1
             self.type = type
-            isNull = false
+            let isNegative = start + 1 < end && bytes[start + 1] == UInt8(ascii: "-")
+            isNull = type == UInt8(ascii: "_") || isNegative && (type == UInt8(ascii: "$") || type == UInt8(ascii: "*"))
             containsError = false
             isAsExpected = true
             bulkBytes = 0
@@ -95,9 +95,7 @@ public struct ReplyScanner {
             elementsLeft -= 1
             containsError = true
             line = start + 1..<end
-        case UInt8(ascii: "_"):
-            elementsLeft -= 1
-            isNull = true
+        case UInt8(ascii: "_"): elementsLeft -= 1
         default: return takeLength(type, bytes: bytes, start: start + 1, end: end)
         }
         return true
@@ -107,7 +105,6 @@ public struct ReplyScanner {
         let digits = ByteView(start: bytes + start, count: end - start)
         guard let length = digits.canonicalInteger, length >= -1, length < 1 << 40 else { return false }
         if length < 0 {
-            isNull = elementsLeft == 1
             elementsLeft -= 1
             return type == UInt8(ascii: "$") || type == UInt8(ascii: "*")
         }

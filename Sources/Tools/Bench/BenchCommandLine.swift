@@ -197,7 +197,8 @@ extension Subcommand {
                 "speed", value: "FACTOR|max", section: "Load", "Multiple of the recorded speed, or max for no delays.")
         ] + benchStyleFlags + benchReportFlags,
         description: "FILE is the output of MONITOR. Each recorded client gets its own connection, which preserves the "
-            + "order of its requests. Latency is measured from the scheduled time of a request.",
+            + "order of its requests. Latency is measured from the scheduled time of a request. The calls that a "
+            + "script made are not replayed, because the script makes them again; load the scripts of EVALSHA first.",
         examples: [
             ("redis-cli MONITOR > day.txt; a2 bench replay day.txt", "record traffic and replay it at the same speed")
         ])

@@ -55,6 +55,11 @@ import Testing
         #expect(seen?.map(\.isNull) == [4, 5, 6].reduce(into: [Bool](repeating: false, count: 15)) { $0[$1] = true })
     }
 
+    @Test("An aggregate that contains a null is not one") func nestedNulls() {
+        let seen = scan("*2\r\n:1\r\n$-1\r\n*2\r\n_\r\n:-1\r\n:-1\r\n", step: 1000)
+        #expect(seen?.map(\.isNull) == [false, false, false])
+    }
+
     @Test("Values are compared while they pass", arguments: [1, 4, 100])
     func comparing(step: Int) {
         #expect(scan("$6\r\nabcdef\r\n", step: step, expected: "abcdefgh")?.map(\.isAsExpected) == [true])

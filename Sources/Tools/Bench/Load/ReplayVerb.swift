@@ -32,7 +32,8 @@ struct MonitorLog: ~Copyable {
     private mutating func add(_ line: ArraySlice<UInt8>) -> Bool {
         // The reply to MONITOR itself.
         if line.starts(with: Array("OK".utf8)) || line.starts(with: Array("+OK".utf8)) { return true }
-        guard let space = line.firstIndex(of: 32), let close = line.firstIndex(of: UInt8(ascii: "]")),
+        guard let space = line.firstIndex(of: 32), let quote = line.firstIndex(of: UInt8(ascii: "\"")),
+            let close = line[..<quote].lastIndex(of: UInt8(ascii: "]")),
             let time = Self.nanoseconds(line[..<space]), close > space + 2, line[space + 1] == UInt8(ascii: "[")
         else { return false }
         let inside = String(decoding: line[(space + 2)..<close], as: UTF8.self).split(separator: " ", maxSplits: 1)
@@ -40,7 +41,8 @@ struct MonitorLog: ~Copyable {
             let arguments = Self.arguments(line[(close + 1)...]), let first = arguments.first
         else { return false }
         let name = String(decoding: first, as: UTF8.self).uppercased()
-        if Self.left.contains(name) { return true }
+        // The calls of a script follow its EVAL in the recording, and the replayed script makes them again.
+        if Self.left.contains(name) || inside[1] == "lua" { return true }
         let start = firstNanoseconds ?? time
         firstNanoseconds = start
         let client = clients[String(inside[1])] ?? clients.count
