@@ -71,6 +71,7 @@ import Testing
         #expect(harness.hits("*", "FILTER", "n", "(1", "2") == ":1 d2")
         _ = harness.line("DEL d3")
         #expect(words(["FT.TAGVALS", "i", "g"]).split(separator: " ").sorted() == ["a", "b"])
+        #expect(harness.text("FT.EXPLAIN", "i", "%café%") == "FUZZY{café}\n")
         #expect(harness.line("FT.TAGVALS i n") == "-Not a tag field")
         #expect(
             harness.text("FT.EXPLAIN", "i", "@n:[1 2] -word") == """

@@ -53,7 +53,8 @@ extension TermPattern {
         case .exact(let word): return word.shown
         case .inflections(let stem): return "+\(stem.shown)(expanded)"
         case .fuzzy(let characters, _):
-            return "FUZZY{\(String(String.UnicodeScalarView(characters.compactMap(Unicode.Scalar.init))))}"
+            let bytes = characters.flatMap { withUnsafeBytes(of: $0.bigEndian) { Array($0.drop { $0 == 0 }) } }
+            return "FUZZY{\(bytes.shown)}"
         case .glob(let elements):
             let bytes = elements.map { element in
                 if case .byte(let byte) = element { byte } else { UInt8(ascii: element == .anyText ? "*" : "?") }
