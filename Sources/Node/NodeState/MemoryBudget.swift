@@ -171,8 +171,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
         }
     }
 
-    /// Whether the data exceeds its limit by a thirty-second or more: too much for a peer's evictions in transit to
-    /// free.
+    /// Whether the data exceeds its limit by 1/32 or more. A smaller excess is tolerated, because evictions replicate,
+    /// and those that a peer has already made may remove the excess when they arrive.
     public var isFarOverLimit: Bool {
         let limit = enforcedBytes
         return limit > 0 && dataBytes - limit >= limit / 32

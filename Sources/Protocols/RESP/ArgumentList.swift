@@ -143,7 +143,7 @@ public struct ArgumentList: ~Copyable {
 }
 
 extension ArgumentList {
-    /// The ranges from `index` on, valid until the list next grows.
+    /// A pointer to the ranges from `index` on. It is valid until the list next grows or ranges are removed.
     @inlinable
     public func pointer(at index: Int) -> UnsafePointer<ArgumentRange> { UnsafePointer(base + index) }
 

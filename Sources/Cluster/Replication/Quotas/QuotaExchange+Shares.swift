@@ -61,8 +61,9 @@ extension QuotaExchange {
         reviewShares(now)
     }
 
-    /// Updates the roster of quota shares. Call for each heartbeat before raising the fences, so that spending under an
-    /// older roster precedes the heartbeat.
+    /// Updates the roster of quota shares. Call for each heartbeat before raising the fences. Raising them locks each
+    /// partition in turn, so all spending under an older roster has then ended, and any frames that record it are sent
+    /// before the heartbeat.
     func reviewShares(_ now: Moment) {
         if isClockSetBack(now) {
             // Restart the waiting periods, which may have appeared to be over only because the clock was ahead.

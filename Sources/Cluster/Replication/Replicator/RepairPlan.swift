@@ -10,7 +10,8 @@ struct RepairPlan {
         let partition: Int
         /// The number of the link whose peer has the missing writes.
         let link: Int
-        /// The peer's writes, as far as known. Empty if its stream has a gap whose extent only its state can show.
+        /// The writes that the peer is known to have and this node needs. Empty if their extent is unknown, as for some
+        /// gaps in the peer's stream or a partition that moves here. Only the peer's state can then meet the need.
         var wanted: VersionVector
         /// The missing writes include the peer's own, so its heartbeats cannot be accepted yet.
         var isOfOrigin: Bool

@@ -39,7 +39,8 @@ extension Partition {
         let outcome = withMerger(of: frame, records, &context) { $0.merge($1) }
         guard outcome == .applied else { return outcome }
         causal.latestOwnStamp = stamp
-        // The node had all its earlier writes when it wrote this frame.
+        // `hasAllOwnWrites` is true although later frames are still to be replayed. The node had all its earlier writes
+        // when it wrote this frame, so no later frame continues a run of increments whose reset is spent here.
         dropSpentResets(hasAllOwnWrites: true, &context)
         return outcome
     }

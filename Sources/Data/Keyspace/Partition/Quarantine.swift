@@ -1,14 +1,22 @@
 /// The writes that a node skips and the keys that it drops, because an operator has found that they crash it.
 ///
-/// A skipped frame merges only its records of quota ledgers. Other nodes may have applied it, and a merge cannot be
-/// undone, so the frame's keys are then written anew from here: the new frame has seen the skipped one, and so removes
-/// its effect. Until then that effect is left out of the peers' states. A dropped key is ignored in all frames and
-/// states from before its deletion, which is written in the same way.
+/// A *choice* is one such write or key, named by the option skip-write or drop-key.
 ///
-/// A node that has applied the frame adopts the choice once it has the repair. That changes none of its keys, but keeps
-/// its replay and the tools that read its log from bringing the write back.
+/// Of a skipped frame, only the records of quota ledgers are merged. Other nodes may have applied the frame, and a
+/// merge cannot be undone, so this node writes the frame's keys again. This *repair* has seen the skipped frame, and so
+/// removes its effect on all nodes. Until the repair is written, this node leaves that effect out when it joins a
+/// peer's state. The repair of a dropped key is its deletion, and the key is ignored in all earlier frames and states.
 ///
-///     text = one line for each choice: option value [stamp of the repair] ["opaque"]
+/// A node that has applied the frame adds the choice to its own quarantine once it has received the repair. That
+/// changes none of its keys. But its log still has the frame: a replay could crash on it, and a tool such as `a2 undo`
+/// could restore its values for a time before the repair.
+///
+/// The file "quarantine" in the data directory has one line for each choice:
+///
+///     option value [stamp of the repair] ["opaque"]
+///
+/// The option and its value are those of `Culprit`. "opaque" marks a frame that must not even be decoded, because that
+/// has crashed the node too.
 import A2Base
 import A2CRDT
 import Synchronization

@@ -19,7 +19,7 @@ public struct SnapshotEncoder: ~Copyable {
     private var isFinished = false
     fileprivate var zstd: Zstd?
     fileprivate var savedBytes = 0
-    /// How many large blocks in a row compression has not made smaller.
+    /// The number of consecutive large blocks that were stored uncompressed, including those that were not tried.
     private var incompressibleCount = 0
 
     public init(_ header: SnapshotHeader, partitionsMax: Int = 1 << 16) {

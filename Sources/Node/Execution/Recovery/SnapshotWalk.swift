@@ -91,8 +91,8 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
             clusterID: clusterID)
     }
 
-    /// Whether the node has met its first peer since `origin` was read. Some partitions were then written in standalone
-    /// mode and some not, and a reader could not determine which.
+    /// Whether the node has met its first peer since `origin` was read. The snapshot must then be written again: only
+    /// some of its partitions may have been written in standalone mode, and a reader could not determine which.
     public func isOutdated(_ origin: SnapshotOrigin) -> Bool {
         locking.acquire(0)
         defer { locking.release(0) }

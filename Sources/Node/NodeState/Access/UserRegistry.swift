@@ -78,7 +78,8 @@ public final class UserRegistry: Sendable {
         let hash = UserRules.hash(password)
         let mapsCertificates = state.withLock { $0.mapsCertificates }
         guard let user = self[name.array], user.isOn else { return nil }
-        // With certificate mapping, passwordless users are for certificates only, even if created on another node.
+        // A nopass user other than the default user can log in only by certificate while tls-auth-clients-user is on.
+        // ACL SETUSER refuses such a user here, but another node may have created it.
         if user.rules.takesEveryPassword { return mapsCertificates && user.name != User.standardName ? nil : user }
         return user.accepts(.password(hash: hash)) ? user : nil
     }

@@ -40,8 +40,8 @@ public struct ClusterStatus: ~Copyable, Sendable {
         return peer.bytes(after: acknowledgements.position(.applied, node: peer.node) ?? 0, backlogEnd: end)
     }
 
-    /// False once the replica has departed. True for a replica that the report does not list, which may have joined
-    /// since.
+    /// Whether the replica may still write: false once it has departed or been superseded. True for a replica that the
+    /// report does not list, which may have joined since.
     func mayStillWrite(_ replica: Replica) -> Bool {
         report.withLock { $0.peers.first { $0.replica == replica }?.isPresent ?? true }
     }

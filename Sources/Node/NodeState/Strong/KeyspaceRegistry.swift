@@ -24,7 +24,8 @@ public struct KeyspaceRegistry: ~Copyable, Sendable {
         public fileprivate(set) var declared: [KeyspaceDefinition] = []
         public fileprivate(set) var map = KeyspaceMap([])
         public fileprivate(set) var generation: UInt64 = 0
-        /// The latest `generation` in which a conversion began, or turned CRDT keys into strong keys or the reverse.
+        /// The latest `generation` in which the orders of `converted` changed, as when a conversion begins, or in which
+        /// CRDT keys became strong keys or the reverse.
         public fileprivate(set) var conversionGeneration: UInt64 = 0
         /// The number of keyspaces that have been released or dropped. The catalog forgets none of them, so all nodes
         /// come to agree on this number.

@@ -274,8 +274,9 @@ final class EventLoop {
         for connection in unsent.compactMap({ connections[$0] }) { scheduler.schedule(connection) }
     }
 
-    /// Executes the complete requests on every ready connection. It stops early if the clients use too much memory, so
-    /// that replies are sent before the remaining connections run.
+    /// Executes the complete requests of the ready connections, but postpones a connection that awaits a sync or is in
+    /// the login pool. It stops early if the clients use too much memory, so that replies are sent before the remaining
+    /// connections run.
     @inline(__always)
     func executeReady() {
         scheduler.takeReady { slot in

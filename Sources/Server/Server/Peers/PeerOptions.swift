@@ -28,7 +28,7 @@ public struct PeerOptions: Sendable {
     public internal(set) var access = Access.open
     /// Dialled at startup; the rest of the cluster is learned from them.
     public internal(set) var seeds: [PeerAddress] = []
-    /// Nil to advertise the listening address.
+    /// The address at which peers dial this node. If nil, it is derived from the listeners.
     public internal(set) var advertise: PeerAddress?
     /// The secret that the nodes of the cluster share; empty if there is none.
     public internal(set) var secret: [UInt8] = []
