@@ -5,6 +5,7 @@
 import A2Base
 import A2Commands
 import A2Consensus
+import A2Keyspace
 import A2NodeState
 
 struct KeyspaceCreator {
@@ -237,7 +238,8 @@ struct KeyspaceCreator {
         let id = makeID(
             scanTag: (0..<KeyspaceID.scanTagCount).shuffled(using: &random).first { !usedTags.contains($0) } ?? 0)
         var wished = definition
-        wished.hashSeed = HashSeed.secret(from: random.next())
+        // The id, which clients see, reveals the state of `random`. The seed of the node's own tables hides it.
+        wished.hashSeed = HashSeed.secret(from: random.next() ^ node.partitions[0].pointee.hash(of: .empty))
         if creation.ticket == nil, refusedNames.contains(definition.name) {
             wished.adoption = ConversionOrder(isForced: true)
         }
