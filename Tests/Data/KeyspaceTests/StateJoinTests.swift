@@ -61,6 +61,7 @@ private let start = PartitionBench.start
             #expect(!names.contains(place))
             names.insert(hash: StateExport.nameHash(place, salt: 9))
             #expect(names.contains(place))
+            #expect(StateNames.secretHash(of: place, salt: 9) == 0x63CD_C56E_5E82_C315, "peers exchange this hash")
         }
     }
 

@@ -136,7 +136,7 @@ extension Fingerprint {
         return fingerprint.finish(value: value, deadline: deadline)
     }
 
-    fileprivate mutating func begin(_ place: CellPlace) {
+    mutating func begin(_ place: CellPlace) {
         combine(keyOf: place)
         if place.isInCollection { combine(string: place.element) }
     }

@@ -8,7 +8,7 @@
 ///     clear    = stamp(8) prev(8) cut(8) versions
 ///     slice    = 1 versions fences settleCut(8) entry … 0
 ///     entry    = 16 + (1 deadline · 2 integer · 4 raw), place stamp(8) [deadline(8)] value or integer(8)
-///              | 32 place state | 48 hash(8): a cell at this place is here, and was left out
+///              | 32 place state | 48 hash(8): stands for a cell that was left out, or is a mark
 ///
 /// The receiver's version vector advances only to the head's, which was taken before any key was exported. A slice's
 /// keys are joined with the slice's own vector, taken when it was written. `StateNames` describes the hashes.

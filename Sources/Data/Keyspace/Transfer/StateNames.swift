@@ -51,13 +51,10 @@ struct StateNames {
 
     static func pairMark(salt: UInt64) -> UInt64 { salt ^ 0x7061_6972_7061_6972 }
 
-    /// Peers must agree on this hash, so a change to it or to `keyHash` needs another `pairMark`.
-    @inline(__always)
+    /// SipHash, with the salt as its key. Peers must agree on this hash, so a change needs another `pairMark`.
     static func secretHash(of place: CellPlace, salt: UInt64) -> UInt64 {
-        let seed = salt &+ UInt64(truncatingIfNeeded: place.database) &* 0x9E37_79B9_7F4A_7C15
-        let hash = keyHash(place.key, seed: HashSeed.secret(from: seed))
-        if !place.isInCollection { return hash }
-        let kind = UInt64(place.type.rawValue) << 8 | UInt64(place.part.rawValue)
-        return hash ^ keyHash(place.element, seed: HashSeed.secret(from: ~salt &+ kind &* 0xD6E8_FEB8_6659_FD93))
+        var fingerprint = Fingerprint(key: (salt, 0))
+        fingerprint.begin(place)
+        return UInt64(truncatingIfNeeded: fingerprint.finish())
     }
 }
