@@ -114,6 +114,11 @@ import Testing
         #expect(try console(server, ["GET", "name"]).output == "v\n")
         #expect(try console(server, ["--pipe"], input: "SET k unended").output.hasSuffix("errors: 0, replies: 1\n"))
         #expect(try console(server, ["GET", "k"]).output == "unended\n")
+        for rest in ["", "x", "x\r\n"] {
+            let cut = try console(server, ["--pipe"], input: "PING\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\n" + rest)
+            #expect(cut.exit == .exited(1) && cut.output.contains("replies: 1") && cut.output.contains("was not sent"))
+        }
+        #expect(try console(server, ["GET", "k"]).output == "unended\n")
         let bulk = (0..<20_000).map { "SET key:\($0) \($0)\r\n" }.joined() + "INCR name\r\n"
         let piped = try console(server, ["--pipe"], input: bulk)
         #expect(piped.output.hasSuffix("errors: 1, replies: 20001\n"))
