@@ -3,7 +3,7 @@ import Testing
 
 extension EndToEnd {
     @Suite struct Quotas {
-        @Test("Limits hold in three regions", arguments: ["manual", "faults", "files"])
+        @Test("Limits hold in three regions", arguments: ["manual", "faults", "files", "shares_view"])
         func steps(name: String) throws { try runSteps(name, of: "quotas.py") }
     }
 }

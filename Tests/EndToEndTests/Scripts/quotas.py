@@ -1,6 +1,6 @@
 """Quotas on real nodes. A judge counts an admission only for the time between its request and its reply."""
 import pathlib, signal, subprocess, sys, threading, time
-from nodes import BINARY, Client, Node, a2, run, until
+from nodes import BINARY, Client, Cluster, Node, a2, info, run, until
 
 PAGE = pathlib.Path(__file__).resolve().parents[3] / "Sources/Tools/Guides/a2-replication.md"
 
@@ -66,6 +66,23 @@ def faults():
     assert 98 <= len(uses["stock"]) <= 100 and len(uses["long"]) <= 20, {key: len(uses[key]) for key in uses}
     for first, _ in uses["brief"]:
         assert sum(first <= sent and answered < first + 0.3 for sent, answered in uses["brief"]) <= 20
+
+
+def shares_view():
+    """The rows of :quota add up to the limit, on spread data too, and name a dead member's share."""
+    def rows(node):
+        shown = subprocess.run([BINARY, "console", "-p", str(node.port), "-c", ":quota stock"], capture_output=True, text=True).stdout
+        return [line.split() for line in shown.splitlines() if line.split()[:1] and line.split()[0].startswith("node-")]
+
+    nodes = Cluster(3, "--copies 2", peers="earlier").nodes
+    until(lambda: all(info(node)["a2_moves"] == "0" for node in nodes) and nodes[0].call("QUOTASET stock 50 0") == b"OK")
+    # A node that gives up the partition passes its share on.
+    until(lambda: len(held := [int(row[1]) for row in rows(nodes[0]) if row[1] != "0"]) == 2 and sum(held) == 50)
+    name, tokens = next(row[:2] for row in rows(nodes[0]) if row[1] != "0")
+    dead = nodes[int(name.removeprefix("node-")) - 1]
+    dead.kill()
+    survivor = next(node for node in nodes if node is not dead)
+    until(lambda: [name, tokens, "0", "0", "unreachable"] in rows(survivor))
 
 
 def files():
