@@ -30,7 +30,12 @@ struct KeyspaceReading {
 
     var name: String { reply.text("name") }
     var owner: Int64? { reply.number("owner") }
-    var isCreating: Bool { ["creating", "adopting"].contains(reply.text("state")) }
+    var isCreating: Bool { ["creating", "adopting"].contains(reply.text("state")) || isInFirstElection }
+    /// CREATE replies before the voters have elected an owner, and a new owner counts them as down until they answer.
+    private var isInFirstElection: Bool {
+        reply.text("state") == "open" && !isAvailable && reply.number("commit") == 0
+            && (spareNodes >= 0 || reply.text("role") == "owner")
+    }
     /// Further node failures that leave a quorum; negative without one.
     var spareNodes: Int64 { reply.number("spare-nodes") ?? 0 }
     var isAvailable: Bool { reply.amount("quorum") > 0 }
