@@ -118,8 +118,7 @@ final class LogCatchUp {
             if let peer = link.peer {
                 network.log(
                     .warning,
-                    "the partial resync of \(peer.logName) failed, and a full resync follows: \(reason). "
-                        + "Check the disk if the log is damaged or cannot be read")
+                    "the partial resync of \(peer.logName) failed, and a full resync follows: \(reason)")
             }
             return false
         }

@@ -55,7 +55,10 @@ final class LogServing: Sendable {
             return .read(LogChunk(frames: frames.array, next: reader.position))
         } catch {
             reader = nil
-            return .failed(error.description)
+            switch error {
+            case .gap, .replaced, .recovered: return .failed(error.description)
+            case .storage, .ended, .unreadable: return .failed(error.description + ". Check the disk")
+            }
         }
     }
 }
