@@ -89,7 +89,8 @@ extension Invocation {
     @inline(__always)
     public func requireMemory(toRemove count: Int, from collection: CollectionHandle) throws(CommandError) {
         guard count > 64 else { return }
-        let bytes = count * Self.bytesPerWrittenElement + 2 * collection.footprintBytes(ofElements: count)
+        // The extra quarter covers the highest peak that memory_sweep.py has measured, on a busy machine.
+        let bytes = count * Self.bytesPerWrittenElement * 5 / 4 + 2 * collection.footprintBytes(ofElements: count)
         try requireGrant(bytes: bytes, for: .removal)
     }
 

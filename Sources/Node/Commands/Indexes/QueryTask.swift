@@ -9,6 +9,7 @@ import Synchronization
 
 final class QueryTask: IndexTask {
     private let run: QueryRun
+    private let grant: MemoryGrant
     private let reading: RowReading
     private let user: [UInt8]
     /// The result is collected in `page` for a client, in `cursorRows` for a cursor, or in `findings` for another node.
@@ -30,6 +31,7 @@ final class QueryTask: IndexTask {
         let memory = RequestMemory(setting.node)
         run = QueryRun(plan, onlyCollects: setting.isPart, bytesMax: memory.temporaryBytesMax)
         reading = RowReading(plan.layout, format: plan.hitFormat, index.schema, memory: memory)
+        grant = MemoryGrant(on: setting.node)
         self.user = user
         super.init(index, setting)
     }
@@ -45,6 +47,7 @@ final class QueryTask: IndexTask {
             run.countTerms(in: slice)
             return slice.end
         }
+        try grant.grow(to: run.workingBytes)
         let loader = PartitionLoader(visit: visit, reading: reading)
         do {
             return try run.search(slice, loader: loader) { awaitsColdValues(of: slice.keys(of: $0), visit) }
@@ -60,6 +63,7 @@ final class QueryTask: IndexTask {
     }
 
     override func prepareReply() throws(CommandError) -> Bool {
+        try grant.grow(to: run.workingBytes)
         guard let rows = try searching({ () throws(SearchError) in try run.takeRows() }) else { return true }
         if setting.isPart {
             for row in rows { row.write(to: &findings) }

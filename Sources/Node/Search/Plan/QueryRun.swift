@@ -63,6 +63,9 @@ public final class QueryRun {
         ranksPartitions = needsTermCounts && isByScore && plan.query.vectors.isEmpty
     }
 
+    /// The memory of the rows that the run holds. Half is added for the spare capacity of their arrays and tables.
+    public var workingBytes: Int { pipeline.heldBytes + pipeline.heldBytes / 2 }
+
     /// Points the matcher at the slice's documents, and returns the source of their rows; nil if the slice has no
     /// documents.
     private func begin(_ slice: PartSlice) -> RowSource? {

@@ -22,7 +22,8 @@ struct Pipeline {
     private var result = RowQueue()
     /// The stages before this one have passed on all their rows.
     private var emptiedStageCount = 0
-    private var heldBytes = 0
+    /// The size of the rows that the stages and the result hold.
+    private(set) var heldBytes = 0
     let bytesMax: Int
 
     init(_ steps: [Step], bytesMax: Int) {
