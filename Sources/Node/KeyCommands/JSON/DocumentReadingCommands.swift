@@ -61,8 +61,10 @@ private func reading(_ name: StaticString, _ summary: StaticString, handler: @es
 @Sendable
 private func get(_ call: inout Invocation) throws(CommandError) {
     var style = PrintStyle()
-    var paths: [DocumentPath] = []
-    var pathBytes = 0
+    // Only one parsed path is kept, because thousands of them would take far more memory than their arguments.
+    var lastPath = DocumentPath.legacyRoot
+    var pathIndices: [Int] = []
+    var areAllLegacy = true
     var index = 2
     func operand() throws(CommandError) -> ByteView {
         index += 1
@@ -83,17 +85,16 @@ private func get(_ call: inout Invocation) throws(CommandError) {
             }
         } else if !call.arguments.isWord(index, "noescape") {
             // NOESCAPE from old clients is ignored: only quotes, backslashes and control characters are ever escaped.
-            let path = try call.path(index)
-            pathBytes += path.footprintBytes
-            try call.requireMemory(temporaryBytes: pathBytes)
-            paths.append(path)
+            lastPath = try call.path(index)
+            try call.requireMemory(temporaryBytes: lastPath.footprintBytes)
+            pathIndices.append(index)
+            areAllLegacy = areAllLegacy && lastPath.isLegacy
         }
         index += 1
     }
     guard let root = try call.document() else { return call.reply.null() }
-    if paths.count > 1 { return try call.reply(valuesOf: paths, in: root, style) }
-    let path = paths.first ?? .legacyRoot
-    guard try call.reply(valueOf: path, in: root, style) else { throw .noMatch(path.standardText) }
+    if pathIndices.count > 1 { return try call.reply(valuesAt: pathIndices, isLegacy: areAllLegacy, in: root, style) }
+    guard try call.reply(valueOf: lastPath, in: root, style) else { throw .noMatch(lastPath.standardText) }
 }
 
 @Sendable
@@ -131,15 +132,17 @@ extension Invocation {
         return true
     }
 
-    fileprivate func reply(valuesOf paths: [DocumentPath], in root: DocumentNode, _ style: PrintStyle)
+    /// Replies with an object that has the matches of each path. `indices` are the paths' positions among the arguments.
+    fileprivate func reply(valuesAt indices: [Int], isLegacy: Bool, in root: DocumentNode, _ style: PrintStyle)
         throws(CommandError)
     {
-        let isLegacy = paths.allSatisfy(\.isLegacy)
         var evaluator = evaluator(root)
         var names = Set<[UInt8]>()
         var builder = PackedBuilder()
         let start = builder.beginContainer()
-        for path in paths where names.insert(path.text).inserted {
+        for index in indices {
+            let path = try path(index)
+            guard names.insert(path.text).inserted else { continue }
             let matches = try evaluator.matches(of: path)
             path.text.withView { builder.append(name: $0) }
             if isLegacy {
