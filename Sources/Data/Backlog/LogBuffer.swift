@@ -1,4 +1,4 @@
-/// What the log shares with the backlog's users: its read and durable positions, large bodies and the clock lease.
+/// Log state shared with the backlog's users: the read and durable positions, large bodies and the clock lease.
 ///
 /// Peers may be overrun by the backlog, but the log must not be, or unread entries would be lost. Clients are throttled
 /// long before the ring is full of unread entries; a thread that writes anyway waits here for room.

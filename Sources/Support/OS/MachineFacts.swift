@@ -10,7 +10,7 @@ public enum MachineFacts {
         return (Int(facts.f_bavail) * Int(facts.f_frsize), Int(facts.f_blocks) * Int(facts.f_frsize))
     }
 
-    /// What is wrong with a directory: it has lost its file `marker`, or it is not writable. Nil if neither is the
+    /// The fault of a directory: it has lost its file `marker`, or it is not writable. Nil if neither is the
     /// case.
     public static func fault(ofDirectory path: String, marker: String) -> String? {
         if simulated != nil { return nil }

@@ -119,7 +119,7 @@ extension PeerNetwork {
         }
     }
 
-    /// What a handshake needs to know of this node's cluster: the members, links, holding and resume points.
+    /// The cluster state that a handshake needs: the members, links, holding and resume points.
     private var facts: HandshakeFacts {
         var facts = HandshakeFacts(table: members)
         facts.holders = nodeIDs.holders(members)

@@ -1,4 +1,4 @@
-/// What a command with the consistency `quorum` or `reachable` asks of the peer thread, before and after it runs.
+/// Requests to the peer thread before and after a command with the consistency `quorum` or `reachable`.
 import A2Base
 import A2Commands
 import A2NodeState

@@ -26,7 +26,7 @@ public struct StorageError: Error, Equatable, Sendable {
     public let offset: Int?
     /// A clause that follows the file's name: "the checksum of the header does not match".
     public let reason: String
-    /// What the operator can do, one suggestion in each element.
+    /// Suggestions for the operator, one in each element.
     public let advice: [String]
 
     public init(_ kind: Kind, _ path: String, at offset: Int? = nil, _ reason: String, advice: [String] = []) {

@@ -1,4 +1,4 @@
-/// Discards or takes back replies, and releases the reference-counted blocks of the values that they were to send.
+/// Discards or retracts replies, and releases the reference-counted value blocks that they refer to.
 import A2Keyspace
 import A2RESP
 
