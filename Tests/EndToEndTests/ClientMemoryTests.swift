@@ -6,7 +6,7 @@ extension EndToEnd {
     @Suite struct ClientMemory {
         @Test(
             "Many clients at once are all served, in bounded memory",
-            arguments: ["uploads", "large_sets", "subscribers"])
+            arguments: ["uploads", "large_sets", "freed", "subscribers"])
         func steps(name: String) throws { try runSteps(name, of: "memory_limit.py") }
     }
 }

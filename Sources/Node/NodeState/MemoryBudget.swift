@@ -255,6 +255,12 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// lost on every node.
     public var evictableBytes: Int { dataBytes - enforcedBytes / 2 }
 
+    /// Whether the clients hold about half of `maxmemory` or more. A cache refuses writes for their buffers only then,
+    /// however low the ceiling is, because running the writes is what frees those buffers.
+    public var areClientsOverHalfOfLimit: Bool {
+        clientBytes.load(ordering: .relaxed) + Self.ownBytes > limitBytes / 2
+    }
+
     /// Whether a client may send a large argument. With an eviction policy or a tier, the command makes its own room.
     public var hasRoomForArguments: Bool {
         if clientBytes.load(ordering: .relaxed) > max(spareBytes, 3 * RequestMemory.bytesMin) { return false }

@@ -89,6 +89,9 @@ public enum ProcessFacts {
 
     /// Gives the C heap's free pages back to the system.
     public static func trimHeap() { a2_trim_heap() }
+
+    /// Makes malloc give each block of this size or more a mapping of its own, which `free` returns to the system.
+    public static func mapHeapBlocks(fromBytes bytes: Int) { a2_map_blocks_from(Int32(bytes)) }
 }
 
 public enum Environment {

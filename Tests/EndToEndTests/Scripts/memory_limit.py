@@ -1,4 +1,4 @@
-"""Checks that full nodes never pass memory-limit: memory_limit.py BINARY evicting|refusing|uploads|large_sets|subscribers|restart.
+"""Checks that full nodes never pass memory-limit: memory_limit.py BINARY evicting|refusing|uploads|large_sets|freed|subscribers|restart.
 
 In the first two, three nodes take unpaced writes of all types with drifting sizes, and have slow readers, scripts, an index and a strong
 keyspace. They go through a snapshot, a backup, kill -9, a network partition, a member's absence and a join. A few keys of
@@ -192,6 +192,18 @@ def large_sets():
         thread.join()
     assert replies == [b"OK"] * 90, collections.Counter(replies)
     assert megabytes(node, "VmHWM") <= 256, megabytes(node, "VmHWM")
+
+
+def freed():
+    """A small node returns the memory of large values as it deletes them, without waiting for a trim of its heap."""
+    node = small_node()
+    for _ in range(3):
+        for number in range(80):
+            assert node.call("SETRANGE", f"data:{number}", 10**6, "x") == 10**6 + 1
+        before = megabytes(node, "RssAnon")
+        # The values that stay keep the heap from shrinking at its end.
+        assert node.call("DEL", *(f"data:{number}" for number in range(0, 80, 2))) == 40
+        assert before - megabytes(node, "RssAnon") >= 30, (before, megabytes(node, "RssAnon"))
 
 
 def subscribers():

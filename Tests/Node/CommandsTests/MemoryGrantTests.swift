@@ -60,6 +60,18 @@ import Testing
         #expect((0..<300).allSatisfy { harness("SET", "\($0)", value) == "+OK" })
     }
 
+    @Test("A cache takes a SET while the buffers of clients fill half of a low ceiling, but not half of maxmemory")
+    func buffersUnderCeiling() {
+        let harness = cache(residentBytes: 978 << 20, overheadBytes: 800 << 20)
+        harness.node.memory.report(changeBytes: 100 << 20)
+        harness.node.memory.clientBytes.store(200 << 20, ordering: .relaxed)
+        #expect(harness.node.memory.isOverLimit == true)
+        #expect(harness("SET", "key", "value") == "+OK")
+        harness.node.memory.clientBytes.store(400 << 20, ordering: .relaxed)
+        #expect(harness("SET", "key", "other").hasPrefix("-OOM"))
+        #expect(harness("GET", "key").hasSuffix("value"))
+    }
+
     @Test("A cache takes strong writes while eviction follows a falling ceiling, but not once it has failed")
     func fallingCeiling() {
         let harness = cache(residentBytes: 900 << 20, overheadBytes: 300 << 20)

@@ -117,7 +117,8 @@ extension Executor {
         // Bound the evictions that one write waits for; the next write continues.
         var delayed = 0
         for _ in 0..<128 {
-            guard node.memory.evictableBytes > 0, let freedBytes = evictOne() else { return true }
+            guard node.memory.evictableBytes > 0 else { return node.memory.areClientsOverHalfOfLimit }
+            guard let freedBytes = evictOne() else { return true }
             if !node.memory.isOverLimit { return false }
             // Evicting a cold key frees little memory, but makes room in the tier.
             if node.memory.hasTier, spill(downTo: .writer) != .stuck { return false }

@@ -77,6 +77,7 @@ final class MemoryThread: Sendable {
             if now >= dueMilliseconds {
                 dueMilliseconds = now + Self.intervalMilliseconds
                 shares = node.settings.memoryShares
+                heap.adopt(shares, map: ProcessFacts.mapHeapBlocks)
                 spans.returnExcess()
                 tables.returnExcess()
                 backlog.step(node.backlog) { piece in
@@ -132,6 +133,15 @@ struct HeapTrimming {
     private var baselineBytes = Int.max
     private var dueMilliseconds = Int64.min
     private var hurriedMilliseconds = Int64.min
+    private var mappedBlockBytesMin: Int?
+
+    /// Calls `map` if the memory limit asks for another `mappedBlockBytesMin`.
+    mutating func adopt(_ shares: MemoryShares, map: (Int) -> Void) {
+        guard let bytes = shares.mappedBlockBytesMin, exchange(&mappedBlockBytesMin, with: bytes) != bytes else {
+            return
+        }
+        map(bytes)
+    }
 
     /// Trims at once, unless trimming would then take more than a fifth of the time.
     mutating func hurry(now: () -> Int64, trim: () -> Void) {

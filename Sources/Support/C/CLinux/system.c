@@ -217,6 +217,12 @@ int a2_advise_unneeded(void *base, size_t bytes) { return RETRY(madvise(base, by
 
 void a2_trim_heap(void) { malloc_trim(0); }
 
+void a2_map_blocks_from(int bytes) {
+    mallopt(M_MMAP_THRESHOLD, bytes);
+    // Setting one threshold stops glibc from adjusting both, so the other gets the value that glibc would choose.
+    mallopt(M_TRIM_THRESHOLD, 2 * bytes);
+}
+
 static int64_t microseconds(struct timeval time) { return (int64_t)time.tv_sec * 1000000 + time.tv_usec; }
 
 void a2_read_cpu_times(struct a2_cpu_times *times) {

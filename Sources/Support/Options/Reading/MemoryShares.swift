@@ -40,6 +40,11 @@ public struct MemoryShares: Sendable {
     /// Above this resident size, the process could reach its limit before it next measures itself.
     public var nearResidentBytes: Int { 2 * residentBytesMax - processBytes }
 
+    /// The size from which a freed block has to return to the system at once; nil if the process is large enough for
+    /// whatever malloc keeps. The heap of each thread would keep several such blocks, which together exceed the reserve
+    /// above `residentBytesMax`. Mapping a block costs page faults, so the size grows with the limit.
+    public var mappedBlockBytesMin: Int? { processBytes < 8 << 30 ? max(processBytes / 1024, 256 << 10) : nil }
+
     /// The large consumers of memory besides the data and the clients. Each waits, or gives up, at its share.
     public enum Consumer: String, CaseIterable, Sendable {
         /// The unsent output of one link. `heldFrames` is the frames of all links that wait for a gap to be filled.

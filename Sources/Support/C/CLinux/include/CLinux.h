@@ -197,6 +197,7 @@ int a2_advise_not_huge(void *_Nonnull base, size_t bytes);
 int a2_populate(void *_Nonnull base, size_t bytes);
 int a2_advise_unneeded(void *_Nonnull base, size_t bytes);
 void a2_trim_heap(void);
+void a2_map_blocks_from(int bytes);
 
 // The process.
 struct a2_cpu_times {
