@@ -107,6 +107,8 @@ def stalled_reads():
     stall_disk("STILL_TIER_WHILE")
     node = filled_node("--threads 1")
     assert node.call("SET small value") == b"OK"
+    # A value that is spilled while the MGET waits for the others would be loaded as it runs.
+    until(lambda: int(info(node, "memory")["used_memory"]) < 0.9 * (8 << 20) - 1024)
     write("still", "")
     waiting = Client(node.port)
     keys = [f"key:{index}" for index in range(0, 400, 2)]
