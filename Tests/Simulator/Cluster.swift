@@ -136,7 +136,7 @@ public final class Cluster {
         var keepsWhatItSays: Bool { disk?.isCopy == false && lifeSetBack != lives }
     }
 
-    let plan: ClusterPlan
+    var plan: ClusterPlan
     var random: SeededRandom
     var workload: Workload
     var now: Int64 = 1_750_000_000_000
@@ -416,7 +416,8 @@ public final class Cluster {
                     slots[index].number = own.node
                 case .syncLog: queue.insert(.syncOnce(node: index, life: node.life), at: now + Int64(random.below(6)))
                 case .direct, .noteMemberAway, .keepRuns, .noteRuns: break
-                case .enterTunnel, .serveTunnel, .writeFormatLevel: fail("only whole nodes have tunnels and upgrades")
+                case .writeFormatLevel(let level): node.core.node.backlog.formatLevel = level
+                case .enterTunnel, .serveTunnel: fail("only whole nodes have tunnels")
                 case .noteMetersBooked: slots[index].disk?.hasBookedMeters = true
                 case .keepHome: slots[index].disk?.isCopy = false
                 case .log(let severity, let text):

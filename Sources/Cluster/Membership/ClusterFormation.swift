@@ -196,6 +196,11 @@ public struct ClusterFormation: Sendable {
     private var silentAddresses: [PeerAddress] { addresses.filter { contacts[$0]?.answer == nil } }
     private var reservedNodeIDs: [UInt8] { answers.filter { $0.phase == .waiting }.compactMap(\.nodeID) }
 
+    /// The highest format level up to `limit` that all nodes which have answered can read.
+    public func readableLevel(atMost limit: FormatLevel) -> FormatLevel {
+        answers.reduce(limit) { min($0, FormatLevel(peerProtocol: $1.protocols.upperBound) ?? .base) }
+    }
+
     /// The member whose cluster this node will join. An unused cluster ranks last, because it yields to any other.
     public var sponsor: Introduction? {
         if answers.contains(where: { $0.phase == .excluding }) { return nil }

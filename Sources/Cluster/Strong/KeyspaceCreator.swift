@@ -2,11 +2,13 @@
 ///
 /// Only the creator opens a wish or drops it for lack of votes. A timeout on another node could drop a keyspace that
 /// has just been opened.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Consensus
 import A2Keyspace
 import A2NodeState
+import A2PeerWire
 
 struct KeyspaceCreator {
     private struct Creation {
@@ -239,7 +241,8 @@ struct KeyspaceCreator {
             scanTag: (0..<KeyspaceID.scanTagCount).shuffled(using: &random).first { !usedTags.contains($0) } ?? 0)
         var wished = definition
         // The id, which clients see, reveals the state of `random`. The seed of the node's own tables hides it.
-        wished.hashSeed = HashSeed.secret(from: random.next() ^ node.partitions[0].pointee.hash(of: .empty))
+        let seed = random.next() ^ node.partitions[0].pointee.hash(of: .empty)
+        wished.hashSeed = node.backlog.formatLevel < .third ? HashSeed.shared(from: seed) : HashSeed.secret(from: seed)
         if creation.ticket == nil, refusedNames.contains(definition.name) {
             wished.adoption = ConversionOrder(isForced: true)
         }

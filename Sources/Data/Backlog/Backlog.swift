@@ -78,12 +78,9 @@ public final class Backlog: @unchecked Sendable {
         log?.begin(at: start, capacity: capacity)
     }
 
-    /// The format level that this node writes, which its disk already records. A build that knows only one level skips
-    /// the atomic load.
+    /// The format level that this node writes, which its disk already records.
     public var formatLevel: FormatLevel {
-        @inline(__always) get {
-            FormatLevel.newest == .base ? .base : FormatLevel(rawValue: level.load(ordering: .relaxed)) ?? .base
-        }
+        @inline(__always) get { FormatLevel(rawValue: level.load(ordering: .relaxed)) ?? .base }
         set { level.store(newValue.rawValue, ordering: .relaxed) }
     }
 

@@ -9,20 +9,25 @@ public func crc32c(_ bytes: ByteView, continuing crc: UInt32 = 0) -> UInt32 {
 /// Seeds for `keyHash` with which clients cannot force collisions.
 public enum HashSeed {
     /// The lowest 16 bits of such a seed.
-    fileprivate static var mark: UInt16 { 0xA2A2 }
+    private static var mark: UInt16 { 0xA2A2 }
 
     public static func secret(from random: UInt64) -> UInt64 { random << 16 | UInt64(mark) }
+
+    /// A seed that gives the same hashes in release 0.11.
+    public static func shared(from random: UInt64) -> UInt64 { isSecret(random) ? random ^ 1 : random }
+
+    @inline(__always)
+    public static func isSecret(_ seed: UInt64) -> Bool { UInt16(truncatingIfNeeded: seed) == mark }
 }
 
 /// A keyed hash for tables. It is not cryptographic.
 ///
 /// A seed from `HashSeed.secret` enters both factors of each product, and hides the length. Any other seed gives
-/// `sharedHash`. The strong keyspaces that release 0.11 created have such seeds, so their SCAN cursors mean the same to
-/// voters of both releases.
+/// `sharedHash`. The strong keyspaces that are created at format level 2 have such seeds, so their SCAN cursors mean
+/// the same to voters of release 0.11.
 @inline(__always)
 public func keyHash(_ bytes: ByteView, seed: UInt64) -> UInt64 {
-    let isSecret = UInt16(truncatingIfNeeded: seed) == HashSeed.mark
-    return foldedHash(bytes, seed: seed, mask: isSecret ? seed &* 0x9E37_79B9_7F4A_7C15 : 0)
+    foldedHash(bytes, seed: seed, mask: HashSeed.isSecret(seed) ? seed &* 0x9E37_79B9_7F4A_7C15 : 0)
 }
 
 /// The hash of release 0.11, for values that peers exchange or must agree on. A change needs a new format level.

@@ -245,8 +245,8 @@ struct DamageTests {
         small.disk.setBytes(later.array + Array(identity.dropFirst(16)), of: path)
         let directory = try DataDirectory(Self.path, on: small.disk, for: .reading)
         let error = #expect(throws: StorageError.self) { try IdentityFile.read(from: directory) }
-        #expect(error?.kind == .unknownVersion(found: 7, known: 4))
-        for text in ["level 6", "version 7", "level 3", "version 4"] {
+        #expect(error?.kind == .unknownVersion(found: 7, known: 5))
+        for text in ["level 6", "version 7", "level 4", "version 5"] {
             #expect(error?.description.contains(text) == true, "\(text)")
         }
         small.disk.setBytes(small.disk.bytes(of: Self.path + "/MANIFEST"), of: path)

@@ -2,7 +2,7 @@
 
 The newer release is BINARY, which in a debug build stands in for the next one. The older release is A2_OLDER_BINARY,
 or else BINARY as it is."""
-import json, os, pathlib, struct, subprocess, threading, time
+import itertools, json, os, pathlib, struct, subprocess, threading, time
 import redis
 from backups import await_backup, moment
 from fleet import tool
@@ -203,6 +203,39 @@ def rolling():
 def rolling_spread():
     """Part of .ci/nightly: it waits for partitions to move."""
     roll(FullCluster())
+
+
+def scans():
+    """Scans continue at an owner of the other release, in a keyspace that the newer one has created."""
+    nodes = Cluster(3, "", peers="earlier", command=OLDER).nodes
+    newer, older = nodes[:2]
+    newer.stop()
+    newer.command = NEWER
+    newer.start()
+    until(lambda: newer.call("A2.KEYSPACE CREATE s PREFIX strong:") == b"OK" or newer.call("A2.KEYSPACE OF strong:") == b"s")
+    names = {b"strong:%d" % number for number in range(1000)}
+    until(lambda: newer.call("SADD strong:0", *names) in (0, len(names)))
+    assert newer.call("MSET", *(word for name in names - {b"strong:0"} for word in (name, "x"))) == b"OK"
+    lines = "SCAN {} COUNT 50", "SCAN {} MATCH strong:* COUNT 50", "SSCAN strong:0 {} COUNT 50"
+    for line, owners in itertools.product(lines, [(newer, older), (older, newer)]):
+        found, cursor = set(), None
+        for node, enough in zip(owners, (len(names) / 2, len(names) + 1)):
+            until(lambda: node.call(f"A2.KEYSPACE OWNER s {node.number}") == b"OK")
+            while cursor != b"0" and len(found) < enough:
+                cursor, page = node.call(line.format(int(cursor or 0)))
+                found.update(page)
+        assert found == names, (line, len(found))
+
+
+def refounded():
+    """A member without --peer that restarts empty with the newer release founds a cluster, and gives it up again."""
+    nodes = Cluster(3, "--ephemeral", peers="earlier", command=OLDER).nodes
+    assert nodes[1].call("SET key value") == b"OK"
+    nodes[0].stop()
+    nodes[0].command = NEWER
+    nodes[0].start()
+    until(lambda: nodes[0].call("GET key") == b"value")
+    assert len(set(levels(nodes))) == 1, levels(nodes)
 
 
 run(globals())

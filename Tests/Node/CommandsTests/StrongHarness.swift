@@ -52,7 +52,7 @@ final class StrongHarness {
     private var clients: [Client] = []
     private var epoch = 0
 
-    init(faults: StrongFaults = [], voters count: Int = 3) throws {
+    init(faults: StrongFaults = [], voters count: Int = 3, hashSeed: UInt64 = 0) throws {
         base = NodeHarness(databaseCount: Limits.storedDatabases)
         let statistics = base.executor.statistics
         destination = KeyspaceDestination(node: base.node, loop: 0, leaseMilliseconds: 1)
@@ -63,7 +63,9 @@ final class StrongHarness {
         var catalog = KeyspaceCatalog()
         let voter = A2Consensus.Voter(id: VoterID(rawValue: 1), node: 1, region: "")
         let first = Configuration(VoterSet(zones: [[voter]], zoneFailures: 0), scope: .automatic, founder: 1)
-        let wish = [1] + KeyspaceDefinition(name: "s", database: 0, prefix: []).encoded
+        var definition = KeyspaceDefinition(name: "s", database: 0, prefix: [])
+        definition.hashSeed = hashSeed
+        let wish = [1] + definition.encoded
         for (field, value) in [(KeyspaceCatalog.Field.wish, wish), (.open, first.encoded)] {
             field.name(of: Self.id).withView { name in value.withView { catalog.add(field: name, value: $0) } }
         }

@@ -2,8 +2,11 @@
 /// follower that replays between its own reads and sweeps, and one that has loaded a snapshot taken in slices.
 ///
 /// `A2_SEED=n` sets the first seed, and `A2_RUNS` their number.
+import A2Backlog
 import A2Base
 import A2Consensus
+import A2NodeState
+import A2PeerWire
 import A2Strong
 import A2TestSupport
 import Testing
@@ -22,6 +25,22 @@ import Testing
         XAUTOCLAIM K g M 0 0;XTRIM K MAXLEN 1;XGROUP DESTROY K g;XGROUP DELCONSUMER K g M
         JSON.SET K $ {"a":[1],"n":0};JSON.ARRAPPEND K $.a N N;JSON.NUMINCRBY K $..* N;JSON.ARRPOP K $.a 0
         """.split { $0 == ";" || $0 == "\n" }
+
+    @Test(
+        "A keyspace that release 0.11 would order differently is scanned in one call at format level 2",
+        arguments: [FormatLevel.base, .third])
+    func scanAtOnce(level: FormatLevel) throws {
+        let harness = try StrongHarness(hashSeed: HashSeed.secret(from: 7))
+        harness.base.node.backlog.formatLevel = level
+        let client = harness.connect()
+        let names = (0..<2000).map { "k\($0)" }
+        _ = try harness.run(client, "MSET " + names.map { $0 + " v" }.joined(separator: " "))
+        _ = try harness.run(client, "SADD k " + names.joined(separator: " "))
+        for (line, count) in [("SCAN 4096 COUNT 5", 2001), ("SSCAN k 4096 COUNT 5", 2000)] {
+            let reply = try harness.run(client, line)
+            #expect(reply.hasPrefix("*2 $1 0 *\(count) ") == (level == .base), "\(reply.prefix(40))")
+        }
+    }
 
     private struct Workload {
         var random: SeededRandom

@@ -28,6 +28,7 @@ final class FormatLevelKeeper: PeerProtocol {
     func handle(_ event: PeerEvent, _ now: Moment) {
         switch event {
         case .membersChanged: review()
+        case .enteredCluster where network.formation.hasFounded: beginCluster()
         // The node discards its data, and must not raise the level of the next cluster that it joins.
         case .startedOver:
             reviewedTableVersion = nil
@@ -50,6 +51,18 @@ final class FormatLevelKeeper: PeerProtocol {
                     + "upgrade it, then run 'a2 cluster upgrade' again")
         }
         if outdatedLinks(at: level).isEmpty { announce(level) }
+    }
+
+    /// Gives a new, empty cluster the highest level that all of its first nodes read. Restored data keeps its level,
+    /// because its operator may still want to return to the older release.
+    private func beginCluster() {
+        guard !network.data.hasData() else { return }
+        let readable = network.formation.readableLevel(atMost: min(settings.readableLevel, .released))
+        guard readable > network.format.level else { return }
+        adopt(readable)
+        // Other threads begin to write before the action has run, and must create the first keyspaces at this level.
+        node.backlog.formatLevel = readable
+        announce(readable)
     }
 
     private func review() {

@@ -110,7 +110,7 @@ extension PeerNetwork {
         guard !exchange(&link.hasIntroduced, with: true) else { return }
         var own = introduction(to: link.target.map { targets[$0].address })
         if let name, own.phase == .member, members.isRetired(name: name) { own.phase = .excluding }
-        own.protocols = spokenProtocols
+        own.protocols = hasEverMet ? spokenProtocols : Handshake.lowestProtocol...spokenProtocols.upperBound
         link.send(.introduction(own))
     }
 

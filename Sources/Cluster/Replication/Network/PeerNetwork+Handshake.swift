@@ -124,6 +124,7 @@ extension PeerNetwork {
         var facts = HandshakeFacts(table: members)
         facts.holders = nodeIDs.holders(members)
         facts.linksWithPeers = linksWithPeers
+        facts.isAlone = !hasEverMet
         if holdings.isAnnouncing { facts.holding = holdings.own }
         if holdings.isSpread { facts.soleCopyCounts = soleCopyCounts }
         facts.connected = links.filter(\.isEstablished).compactMap(\.peer)

@@ -146,6 +146,8 @@ public struct Partition: ~Copyable {
     @inline(__always)
     public func hash(of key: ByteView) -> UInt64 { keyHash(key, seed: hashSeed) }
 
+    public var hasSecretSeed: Bool { HashSeed.isSecret(hashSeed) }
+
     /// The number of entries in all databases, visible or not.
     public var keyCount: Int {
         var sum = 0

@@ -61,6 +61,7 @@ private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandErr
         return call.reply.array(0)
     }
     let options = try ScanOptions(call.arguments, from: 3, of: type)
+    let scansAtOnce = call.scansAtOnce
     let found = BulkList()
     var score = ByteBuffer(capacity: 32)
     var seen: Int64 = 0
@@ -77,7 +78,7 @@ private func scan(_ call: inout Invocation, _ type: ValueType) throws(CommandErr
                 found.append(score.view)
             }
         }
-        if collection.count <= wholeCountMax {
+        if collection.count <= wholeCountMax || scansAtOnce {
             collection.forEach(show)
             return nil
         }

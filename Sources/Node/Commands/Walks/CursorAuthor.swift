@@ -3,9 +3,11 @@
 /// Each process orders keys by a hash with its own seed, so its positions mean nothing to the partition's next home, or
 /// after a restart. A process that gets another's cursor starts the scan again. The author's mark replaces the lowest
 /// bits of the position, to keep cursors below 2^53, so a call may end only at a position in which those bits are zero.
+import A2Backlog
 import A2Base
 import A2Keyspace
 import A2NodeState
+import A2PeerWire
 
 public struct CursorAuthor {
     private static let bits = 24
@@ -35,5 +37,13 @@ public struct CursorAuthor {
     /// The position in a signed cursor. If another process signed it, returns 0, so that the scan starts again.
     public func position(ofSigned signed: UInt64) -> UInt64 {
         signed >> Self.unusedBits & Self.mask == mark ? signed & ~Self.fineMask : 0
+    }
+}
+
+extension Invocation {
+    /// Whether a scan has to ignore its cursor and return everything, because the next owner of the strong keyspace may
+    /// order the names differently. Release 0.11 chose a seed that counts as secret for one keyspace in 65,536.
+    public var scansAtOnce: Bool {
+        partitions.isSingle && node.backlog.formatLevel < .third && partitions[0].pointee.hasSecretSeed
     }
 }

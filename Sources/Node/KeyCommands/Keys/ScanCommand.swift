@@ -63,7 +63,8 @@ private func scan(_ call: inout Invocation) throws(CommandError) {
             return call.replyScan(reply, from: inKeyspace, thenAt: walk.nextCursor, era)
         }
     }
-    let own = call.partitions.isSingle ? inKeyspace?.inner ?? number : number
+    walk.finishesPartition = call.scansAtOnce
+    let own = walk.finishesPartition ? 0 : call.partitions.isSingle ? inKeyspace?.inner ?? number : number
     if let cursor = ScanCursor(own), cursor.partition < call.partitions.count {
         let isListed = listed?.contains(cursor.partition) ?? true
         let position = walk.author?.position(ofSigned: cursor.position) ?? cursor.position

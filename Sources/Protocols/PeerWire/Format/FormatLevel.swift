@@ -33,17 +33,21 @@ public struct FormatLevel: Comparable, Sendable, CustomStringConvertible {
     @inline(__always)
     public static var first: FormatLevel { FormatLevel(known: 1) }
 
-    /// The lowest level at which a node runs. New clusters begin here.
+    /// The level of release 0.11, and the lowest at which a node runs. A node without a cluster begins here.
     @inline(__always)
     public static var base: FormatLevel { FormatLevel(known: 2) }
 
-    /// The highest level that this release offers.
+    /// The level of release 0.12. It adds the takeover of a dead member's rates, and secret seeds for strong keyspaces.
     @inline(__always)
-    public static var released: FormatLevel { base }
+    public static var third: FormatLevel { FormatLevel(known: 3) }
+
+    /// The highest level that this release offers. New clusters begin here.
+    @inline(__always)
+    public static var released: FormatLevel { third }
 
     #if DEBUG
         /// Stands in for the next release in tests. Its frames have another version and an inverted checksum.
-        public static var trial: FormatLevel { FormatLevel(known: 3) }
+        public static var trial: FormatLevel { FormatLevel(known: 4) }
     #endif
 
     /// The highest level for which this build has code.

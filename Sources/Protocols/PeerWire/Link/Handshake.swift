@@ -111,7 +111,7 @@ public struct Handshake: Sendable {
             switch (role, state, message) {
             case (.acceptor, .start, .hello(let hello)): return try answer(hello, facts)
             case (_, .start, .introduction(let theirs)), (_, .challengeAwaited, .introduction(let theirs)):
-                try check(theirs.protocols, of: theirs.identity)
+                try check(theirs.protocols, of: theirs.identity, comparesOnly: facts.isAlone)
                 state = .over
                 return .introduced(theirs)
             case (.dialler, .challengeAwaited, .challenge(let challenge)):
@@ -152,8 +152,10 @@ public struct Handshake: Sendable {
 
     // MARK: Acceptor
 
-    private func check(_ spoken: ClosedRange<UInt8>, of theirs: PeerIdentity) throws(Refusal) {
-        guard spoken.overlaps(protocols) else {
+    /// With `comparesOnly`, the nodes exchange nothing but introductions, which are the same at every level.
+    private func check(_ spoken: ClosedRange<UInt8>, of theirs: PeerIdentity, comparesOnly: Bool) throws(Refusal) {
+        let lowest = comparesOnly ? min(Self.lowestProtocol, protocols.lowerBound) : protocols.lowerBound
+        guard spoken.overlaps(lowest...protocols.upperBound) else {
             let remedy =
                 spoken.upperBound == FormatLevel.first.peerProtocol
                 ? "release 0.9 is not supported: upgrade to 0.11 first; see a2 help upgrade"
@@ -168,9 +170,11 @@ public struct Handshake: Sendable {
     }
 
     private mutating func answer(_ hello: Hello, _ facts: HandshakeFacts) throws(Refusal) -> HandshakeStep {
-        try check(hello.lowestProtocol...hello.highestProtocol, of: hello.identity)
+        let isRelated = facts.linksWithPeers && hello.profile.clusterID == profile.clusterID
+        try check(
+            hello.lowestProtocol...hello.highestProtocol, of: hello.identity, comparesOnly: facts.isAlone && !isRelated)
         try HandshakeFacts.checkOneself(hello.identity, own)
-        guard facts.linksWithPeers, hello.profile.clusterID == profile.clusterID else { return .unrelated }
+        guard isRelated else { return .unrelated }
         let version = min(hello.highestProtocol, protocols.upperBound)
         let challenge = Challenge(protocolVersion: version, identity: own, profile: profile)
         state = .consentAwaited(hello, challenge)

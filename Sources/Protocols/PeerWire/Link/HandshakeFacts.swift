@@ -22,6 +22,9 @@ public struct HandshakeFacts: Sendable {
     public var holders: [NodeIDHolder] = []
     /// False while the node waits for a cluster, and if it left one in an earlier run.
     public var linksWithPeers = true
+    /// The node has never met a peer. It may be a member of an older cluster that has restarted empty and founded its
+    /// own, so it compares clusters with nodes of any level.
+    public var isAlone = false
     /// This node's holding, if its cluster is spread.
     public var holding: Holding?
     /// By node id, the number of partitions of which that member may have the only copy.

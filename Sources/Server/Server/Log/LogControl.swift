@@ -121,7 +121,10 @@ final class LogControl: Sendable {
     }
 
     func keep(_ level: FormatLevel) {
+        let isLowered = level < keeper.formatLevel
         do throws(StorageError) { try keeper.keep(level) } catch { die(error) }
+        // The node has given up its cluster, whose snapshot would keep an older release from starting here.
+        if isLowered { snapshots.ask() }
     }
 
     func keep(_ runs: KeptRuns) {

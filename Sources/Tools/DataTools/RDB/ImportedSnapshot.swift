@@ -11,6 +11,7 @@ import A2Keyspace
 import A2NodeState
 import A2OS
 import A2Options
+import A2PeerWire
 import A2Storage
 import A2ToolSupport
 
@@ -51,7 +52,7 @@ struct ImportedSnapshot {
             owner: LogOwner(
                 node: UInt32(replica.impliedNode), replica: UInt32(replica.rawValue),
                 incarnation: Entropy.bytes(16).reduce(UInt128(0)) { $0 << 8 | UInt128($1) }),
-            clusterName: cluster, databaseCount: UInt32(Limits.storedDatabases), start: 0)
+            clusterName: cluster, databaseCount: UInt32(Limits.storedDatabases), start: 0, formatLevel: .released)
         let target = try BinaryTarget(path, header)
         var digest = StateDigest(
             beforeMilliseconds: .min, key: cluster.withBytes { Fingerprint.key(named: $0) })

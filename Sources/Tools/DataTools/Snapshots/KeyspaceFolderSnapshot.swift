@@ -27,7 +27,8 @@ struct KeyspaceFolderSnapshot: SnapshotSource {
             header: SnapshotHeader(
                 createdUnixMilliseconds: SystemClock.wallMilliseconds,
                 owner: LogOwner(node: 1, replica: 1, incarnation: 0), clusterName: identity?.clusterName ?? "a2",
-                databaseCount: UInt32(Limits.storedDatabases), start: 0))
+                databaseCount: UInt32(Limits.storedDatabases), start: 0, formatLevel: identity?.formatLevel ?? .released
+            ))
         try keys.add(keyspace: state)
     }
 

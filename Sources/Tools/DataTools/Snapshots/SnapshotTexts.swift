@@ -1,8 +1,8 @@
 /// Snapshots as JSON: one object per line, or one array of the same objects. The first is the header and the last the
-/// footer, with the partitions in between. Converting back gives an identical file, except that the text omits the
-/// format level, so the result always has `FormatLevel.base`.
+/// footer, with the partitions in between. Converting back gives an identical file.
 import A2Base
 import A2Keyspace
+import A2PeerWire
 import A2Storage
 import A2ToolSupport
 
@@ -130,6 +130,7 @@ extension JSONWriter {
         field("incarnation", String(header.owner.incarnation, radix: 16))
         field("databases", Int(header.databaseCount))
         field("log-start", String(header.start))
+        field("format-level", Int(header.formatLevel.rawValue))
     }
 
     mutating func footer(_ footer: SnapshotFooter) {
@@ -171,9 +172,13 @@ extension JSONObject {
         let owner = LogOwner(
             node: node, replica: replica,
             incarnation: try unsigned("incarnation", UInt128.self, radix: 16))
+        // Release 0.11 does not write the level.
+        guard let level = has("format-level") ? FormatLevel(rawValue: try integer("format-level")) : .base,
+            level <= .newest
+        else { throw wrong("format-level", "a level up to \(FormatLevel.newest)") }
         return SnapshotHeader(
             createdUnixMilliseconds: Int64(try integer("created-ms")), owner: owner, clusterName: cluster,
-            databaseCount: try small("databases"), start: try unsigned("log-start", UInt64.self))
+            databaseCount: try small("databases"), start: try unsigned("log-start", UInt64.self), formatLevel: level)
     }
 
     func snapshotFooter() throws(ToolFailure) -> SnapshotFooter {
