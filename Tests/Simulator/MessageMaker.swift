@@ -99,6 +99,10 @@ public struct MessageMaker {
         entry.shares.restsFromMilliseconds = amount()
         entry.shares.retiredMilliseconds = amount()
         if flag() {
+            entry.shares.takeovers = TakeoverNotice(tick: number(), unaware: [UInt8(1 + random.below(255))])
+            entry.shares.lease = LeaseStatement(lengthMilliseconds: amount(), statedMilliseconds: amount())
+        }
+        if flag() {
             let copies = flag() ? UInt8(1 + random.below(255)) : nil
             entry.placement = PlacementOptions(copies: copies, zone: text(), weight: UInt16(random.below(1 << 16)))
             entry.placementVersion = number()

@@ -220,42 +220,6 @@ import Testing
         }
     #endif
 
-    /// a2 has no such takeover; see "A silent member keeps its share" in `Cluster/Quotas.md`. The test edits the rosters
-    /// to the same effect, after the member's lease and a period have ended. The member never spends or transfers again.
-    @Test("Taking over the share of a member that can return would exceed the limit", arguments: [true, false])
-    func takeover(hasUnsentTransfer: Bool) {
-        let world = QuotaWorld(nodes: 3)
-        let quota = world.make("sliding 30 9000 0")
-        func takeAsHeir(on index: Int, _ amount: Int64) -> Bool {
-            let quotas = world.scenario.node(index).core.node.quotas
-            let roster = quotas.roster
-            defer { quotas.roster = roster }
-            quotas.roster.members[2].retirement = QuotaRest(since: 0, wall: world.cluster.now, steady: 0)
-            return world.take(index, quota, amount)
-        }
-        world.scenario.part(0, 1)
-        for connection in world.cluster.connections {
-            for end in 0...1 where connection.ends[end].node == 2 { connection.pipes[end].delayMilliseconds = 5000 }
-        }
-        for _ in 0..<15 where hasUnsentTransfer {
-            world.take(1, quota, 20)
-            world.pass(100)
-        }
-        #expect((world.book(2).counts.transfers > 0) == hasUnsentTransfer)
-        world.isolate(2)
-        world.scenario.breakConnections()
-        world.scenario.join(0, 1)
-        world.scenario.node(2).core.node[gate: .disk] = WriteGate("held")
-        world.pass(30_000)
-        #expect(takeAsHeir(on: 0, 15) && takeAsHeir(on: 1, 15) && world.violations.isEmpty)
-        // Node 1 is cut off, or it would ask node 2 for the tokens of the late transfer.
-        world.scenario.part(0, 1)
-        world.scenario.join(1, 2)
-        world.pass(6000)
-        #expect(takeAsHeir(on: 1, 5) == hasUnsentTransfer)
-        #expect(world.violations.isEmpty != hasUnsentTransfer)
-    }
-
     @Test("A start with a clock that is ahead refills nothing") func wrongClock() {
         let world = QuotaWorld(nodes: 3)
         let quota = world.make("sliding 30 600000 0")

@@ -182,6 +182,23 @@ final class QuotaWorld {
         for other in cluster.slots.indices where other != index { scenario.part(index, other) }
     }
 
+    /// Makes `donor` transfer tokens to `receiver`, and isolates it before any peer has that frame.
+    func strandTransfer(of quota: Quota, from donor: Int, to receiver: Int) {
+        let third = 3 - donor - receiver
+        scenario.part(receiver, third)
+        for connection in cluster.connections {
+            for end in 0...1 where connection.ends[end].node == donor { connection.pipes[end].delayMilliseconds = 5000 }
+        }
+        for _ in 0..<15 {
+            take(receiver, quota, 20)
+            pass(100)
+        }
+        precondition(book(donor).counts.transfers > 0, "the donor has transferred nothing")
+        isolate(donor)
+        scenario.breakConnections()
+        scenario.join(receiver, third)
+    }
+
     func heal() {
         for left in cluster.slots.indices { for right in 0..<left { scenario.join(left, right) } }
     }

@@ -109,6 +109,9 @@ def write_conflicts(nodes, rounds, tag):
     first, second, third = nodes
     # While a member is away, nothing settles.
     stop(third)
+    # Level 3 has added the takeover, which is left pending.
+    perform(first, ["QUOTASET {a2}rate 30 3600"])
+    until(lambda: first.call("QUOTATAKE 1 {a2}rate AMOUNT 30") and "takes them over" in first.log)
     set_links(first, second, "BLOCK")
     perform(first, rounds[0][0], tag), perform(second, rounds[0][1], tag)
     set_links(first, second, "UP"), agree(first, second)

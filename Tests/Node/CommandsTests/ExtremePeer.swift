@@ -86,6 +86,7 @@ struct ExtremePeer {
             let owner = QuotaOwner(UInt8(1 + random.below(2)), life: random.pick([0, random.extremeInteger()]))
             let cells: [LedgerCell] = [
                 .parts(owner.node), .stock(owner), .booking(owner.node), .deal([owner]), .opening,
+                .takeover(of: owner.node, by: 1),
             ]
             key.database = QuotaLedger.database
             key.type = .hash

@@ -224,6 +224,34 @@ extension [Finding] {
         }
     }
 
+    @Test(
+        "Without a cure, the members take those tokens over, and the member admits again when it returns",
+        arguments: [nil, 2])
+    func takenTokens(copies: Int?) {
+        // On spread data, a substitute begins to copy the partition first, and its third of the rate stays unused.
+        let options = ["quota-isolation=10", "replace-after=1"]
+        simulate(Layout(regions: [3], copies: copies, options: options)) { cluster in
+            func admits(_ amount: Int, at id: Int) -> Bool {
+                cluster.ask(cluster[id], "QUOTATAKE 1 rate AMOUNT \(amount)").leaves.first == "0"
+            }
+            cluster.ask(cluster[1], "QUOTASET rate 30 1")
+            cluster.pass(milliseconds: 1000)
+            cluster.wait { admits(30, at: 3) ? nil : "too few" }
+            let owners = cluster.ask(cluster[3], "QUOTAGET rate DETAILS").leaves
+            let holder = owners.indices.first { owners[$0] == "tokens" && owners[$0 + 1].hasPrefix("30") }
+            guard let id = holder.flatMap({ Int(owners[$0 - 1]) }) else { return cluster.expect(false, "\(owners)") }
+            let other = id % 3 + 1
+            func isReported() -> Bool { cluster.findings(at: [other]).contains { $0.code == "quotas-denied" } }
+            cluster.restart(cluster[id]) {
+                cluster.wait(milliseconds: 20_000) { !admits(1, at: other) && isReported() ? nil : "no finding" }
+                // The member's last booking counts for as long as its clock may be wrong.
+                cluster.wait(milliseconds: 70_000) { admits(20, at: other) ? nil : "no takeover" }
+                cluster.wait(milliseconds: 20_000) { isReported() ? "the finding stays" : nil }
+            }
+            cluster.wait(milliseconds: 15_000) { admits(30, at: id) ? nil : "the member has returned in vain" }
+        }
+    }
+
     @Test("The network is not blamed for a full disk") func fullDisk() {
         simulate(Layout(regions: [2], fsync: "everysec", options: ["snapshot-compression=no"])) { cluster in
             cluster.expectedErrors += ["No space left", "the disk is full"]

@@ -4,6 +4,7 @@
 /// may spend while a majority has acknowledged one of its heartbeats within `quota-isolation`. A majority that has
 /// expelled it therefore knows, that much later, that it has stopped, and retires it with one change of the member
 /// table and no per-key work.
+import A2Backlog
 import A2Base
 import A2CRDT
 import A2Execution
@@ -24,6 +25,12 @@ struct Shares {
     var promises: [UInt8: Moment] = [:]
     /// By node id of a departed node: since when no member has counted it. Its retirement is timed from then.
     var shutOutMilliseconds: [UInt8: Int64] = [:]
+    /// Nil while the format level allows no takeover.
+    var ownNotices: OwnNotices?
+    /// The rows whose notice of takeovers lists this node as unaware.
+    var unawareRows: [MemberEntry] = []
+    /// The rows among those whose frames this node has, once its log is durable up to the position.
+    var learned: (rows: [MemberEntry], position: UInt64)?
     /// The meter state left by the previous process.
     var meters: RecoveredState.Meters
     /// The process has booked its meters and is stopping.
@@ -73,8 +80,11 @@ extension QuotaExchange {
         shares.clockOffsetMilliseconds = now.unixMilliseconds - now.monotonicMilliseconds
         if ownHolder?.hasUnnotedLoss == true { noteLoss(now) }
         admitWhenAllMadeRoom(now)
+        stateLease(now)
         extendLease(now)
         retireStoppedNodes(now)
+        confirmNotices()
+        advanceOwnNotices(now)
         publishRoster(now)
     }
 
@@ -100,18 +110,28 @@ extension QuotaExchange {
         heartbeat.shares = report
     }
 
-    private var holders: [Shareholder] {
-        if shares.tableVersion != network.members.version {
-            shares.holders = network.members.shareholders(own: network.identity)
-            shares.tableVersion = network.members.version
-        }
+    /// Updates what `shares` derives from the member table.
+    func followTable() {
+        guard shares.tableVersion != network.members.version else { return }
+        shares.holders = network.members.shareholders(own: network.identity)
+        shares.unawareRows = network.members.entries.filter { $0.shares.takeovers.unaware.contains(nodeID) }
+        shares.tableVersion = network.members.version
+    }
+
+    var holders: [Shareholder] {
+        followTable()
         return shares.holders
     }
 
-    private var ownHolder: Shareholder? { holders.first { $0.node == nodeID } }
-    private var otherHolders: [Shareholder] { holders.filter { $0.node != nodeID && $0.presence != .retired } }
+    var ownHolder: Shareholder? { holders.first { $0.node == nodeID } }
+    var otherHolders: [Shareholder] { holders.filter { $0.node != nodeID && $0.presence != .retired } }
 
-    private func raiseOwnRecord(_ raise: (inout MemberShares) -> Void) {
+    /// Whether this node has all that the present members had when they last reported their versions.
+    var hasCaughtUpWithAll: Bool {
+        replicator.departures.isEmpty && otherHolders.allSatisfy { $0.replica == nil || toldLink($0) != nil }
+    }
+
+    func raiseOwnRecord(_ raise: (inout MemberShares) -> Void) {
         let own = network.identity
         if network.members.raiseShares(where: { $0.replica == own.replica && $0.incarnation == own.incarnation }, raise)
         {
@@ -212,6 +232,16 @@ extension QuotaExchange {
         node.quotas.hasLease(steady: now.monotonicMilliseconds, wall: now.unixMilliseconds)
     }
 
+    /// Writes this node's `quota-isolation` into its row, which reaches a peer before the heartbeats that it answers.
+    private func stateLease(_ now: Moment) {
+        let length = settings.timing.quotaIsolationMilliseconds
+        guard node.backlog.formatLevel >= .third, !otherHolders.isEmpty, let former = ownHolder?.record.lease,
+            former.lengthMilliseconds != length
+        else { return }
+        let time = max(now.unixMilliseconds, former.statedMilliseconds + 1)
+        raiseOwnRecord { $0.lease = LeaseStatement(lengthMilliseconds: length, statedMilliseconds: time) }
+    }
+
     private func extendLease(_ now: Moment) {
         if let offset = network.clockGuard?.peerOffsetMilliseconds {
             node.quotas.notePeerClocks(offsetMilliseconds: offset)
@@ -226,7 +256,7 @@ extension QuotaExchange {
                 shares.promises[holder.node].flatMap { holder.replica == nil ? nil : (node: holder.node, until: $0) }
             }).sorted { $0.until.monotonicMilliseconds > $1.until.monotonicMilliseconds }
         // The promises are ordered latest first, so the lease ends with the one that completes a majority.
-        if isFounder || ownHolder?.isAdmitted == true,
+        if isFounder || ownHolder?.isAdmitted == true, missedNotice == nil,
             let last = promises.indices.first(where: { holders.hasMajority(of: promises[...$0].map(\.node)) })
         {
             node.quotas.extendLease(
@@ -240,9 +270,9 @@ extension QuotaExchange {
             exchange(&shares.wasIsolated, with: isIsolated) != isIsolated
         else { return }
         if !isIsolated { return log(.notice, "this node admits strict quotas again") }
-        let reason =
-            shares.roster.isAdmitted
-            ? "no majority has answered within quota-isolation" : "not every member has released a share for it"
+        var reason = "no majority has answered within quota-isolation"
+        if let row = missedNotice { reason = "it may lack the writes in which node \(row.node) took over a share" }
+        if !shares.roster.isAdmitted { reason = "not every member has released a share for it" }
         log(
             .warning,
             "this node denies strict rate quotas: \(reason). Restore the links, or run A2.EXPEL id DEAD for each "
@@ -269,7 +299,9 @@ extension QuotaExchange {
             else { continue }
             let since = shares.shutOutMilliseconds[holder.node] ?? now.monotonicMilliseconds
             shares.shutOutMilliseconds[holder.node] = since
-            let longest = agreeing.reduce(settings.timing.quotaIsolationMilliseconds) {
+            let longest = agreeing.reduce(
+                max(settings.timing.quotaIsolationMilliseconds, holder.record.lease.lengthMilliseconds)
+            ) {
                 max($0, report($1)?.isolationMilliseconds ?? .max)
             }
             let hasStopped = Double(now.monotonicMilliseconds - since) > Double(longest) * QuotaRule.driftFactor
@@ -353,18 +385,18 @@ extension QuotaExchange {
             member.mayInherit = holder.isAdmitted
             member.isReachable =
                 holder.replica.map { network.downstream(from: $0) != nil && network.peer($0)?.upstream != nil } ?? false
+            member.isDead = holder.replica.flatMap { network.detector.condition(of: $0) } == .dead
             guard holder.presence == .retired, holder.node != own.node else { return member }
             member.hasLeftInOrder = holder.hasLeftInOrder
             member.retirement = shares.roster.members.first { $0.owner == holder.owner }?.retirement
             // Wait until this node has all members' data, because some of the retired node's transfers may have reached
             // only another member.
-            if member.retirement == nil, replicator.departures.isEmpty,
-                otherHolders.allSatisfy({ $0.replica == nil || toldLink($0) != nil })
-            {
+            if member.retirement == nil, hasCaughtUpWithAll {
                 member.retirement = rest(since: holder.record.retiredMilliseconds, now)
             }
             return member
         }
+        roster.knownTakeovers = shares.ownNotices?.known
         if network.holdings.isAnnouncing { noteCopies(in: &roster, now) }
         shares.roster = roster
         node.quotas.roster = roster

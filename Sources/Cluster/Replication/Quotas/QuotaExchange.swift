@@ -53,6 +53,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             startShares(now)
         case .heartbeatDue: reviewShares(now)
         case .holdingsChanged: publishRoster(now)
+        // No takeover from an expelled node may follow the version reports by which the members retire it.
+        case .membersDeparted where shares.roster.members.contains(where: \.isDead): publishRoster(now)
         case .holdingReceived(let holding, let link): note(holding, link, now)
         case .linkEstablished, .peerDied: keepAbsentHoldings()
         case .startedOver: copies = QuotaHolders(absent: [:])

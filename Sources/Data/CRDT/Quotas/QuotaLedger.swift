@@ -5,6 +5,7 @@
 ///     database, "p", node            a counter: parts of a rate transferred to the node, less those transferred away
 ///     database, "s", node, life      a counter: the same in tokens of a budget, less those spent
 ///     database, "b", node            `QuotaBooking`
+///     database, "t", node, heir      a number: parts of the node's rate that the heir is about to take over
 ///     database, "d", (node, life)…   empty: a deal, the owners among which a budget was divided
 ///     database, "h", node, life      node, life: the heir that now has this owner's place in the deal
 ///     database, "w", node, life      empty: this owner is lost, so its share is written off
@@ -13,6 +14,7 @@
 ///
 /// A transfer is one frame that lowers one counter and raises another, so a rate's counters sum to 0 on every node.
 /// Only its owner lowers a counter, so an owner never overestimates its share, whichever frames are still in flight.
+/// The exception is a takeover, which its "t" cell announces long before.
 import A2Base
 
 public struct QuotaOwner: Equatable, Sendable {
@@ -37,6 +39,7 @@ public enum LedgerCell: Equatable, Sendable {
     case parts(UInt8)
     case stock(QuotaOwner)
     case booking(UInt8)
+    case takeover(of: UInt8, by: UInt8)
     case deal([QuotaOwner])
     case heir(of: QuotaOwner)
     case writeOff(QuotaOwner)
@@ -48,6 +51,7 @@ public enum LedgerCell: Equatable, Sendable {
             case .parts(let node): ("p", [QuotaOwner(node)])
             case .stock(let owner): ("s", [owner])
             case .booking(let node): ("b", [QuotaOwner(node)])
+            case .takeover(let node, let heir): ("t", [QuotaOwner(node), QuotaOwner(heir)])
             case .deal(let owners): ("d", owners)
             case .heir(let owner): ("h", [owner])
             case .writeOff(let owner): ("w", [owner])
@@ -72,6 +76,7 @@ public enum LedgerCell: Equatable, Sendable {
         case "p": self = .parts(first.node)
         case "s": self = .stock(first)
         case "b": self = .booking(first.node)
+        case "t" where owners.count == 2: self = .takeover(of: first.node, by: owners[1].node)
         case "d": self = .deal(owners)
         case "h": self = .heir(of: first)
         case "w": self = .writeOff(first)
@@ -144,11 +149,21 @@ public struct QuotaLedger: Sendable {
     public private(set) var parts: [(node: UInt8, change: Int64)] = []
     public private(set) var stock: [(owner: QuotaOwner, change: Int64)] = []
     public private(set) var bookings: [(node: UInt8, booking: QuotaBooking)] = []
+    public private(set) var takeovers: [Takeover] = []
     public private(set) var deals: [[QuotaOwner]] = []
     private var heirs: [(owner: QuotaOwner, heir: QuotaOwner)] = []
     public private(set) var writeOffs: [QuotaOwner] = []
     public private(set) var soldBefore: Int64?
     public private(set) var isClosing = false
+
+    /// The announcement that `heir` will take these parts of a rate from the share of `node`.
+    public struct Takeover: Sendable {
+        public let node: UInt8
+        public let heir: UInt8
+        public let parts: Int64
+
+        public var cell: LedgerCell { .takeover(of: node, by: heir) }
+    }
 
     public init() {}
 
@@ -157,11 +172,14 @@ public struct QuotaLedger: Sendable {
 
     /// Adds a cell of the hash. Ignores cells of other databases.
     public mutating func add(name: ByteView, value: ByteView, database: Int) {
-        guard parts.count + stock.count + bookings.count + heirs.count + writeOffs.count < 2048 else { return }
+        guard parts.count + stock.count + bookings.count + takeovers.count + heirs.count + writeOffs.count < 2048
+        else { return }
         switch LedgerCell(name, database: database) {
         case .parts(let node): parts.append((node, Self.bounded(value.canonicalInteger ?? 0)))
         case .stock(let owner): stock.append((owner, Self.bounded(value.canonicalInteger ?? 0)))
         case .booking(let node): if let booking = QuotaBooking(value) { bookings.append((node, booking)) }
+        case .takeover(let node, let heir):
+            takeovers.append(Takeover(node: node, heir: heir, parts: max(Self.bounded(value.canonicalInteger ?? 0), 0)))
         case .deal(let owners): deals.append(owners)
         case .heir(let owner):
             var reader = ByteReader(value)
@@ -175,6 +193,12 @@ public struct QuotaLedger: Sendable {
 
     public func change(of node: UInt8) -> Int64? { parts.first { $0.node == node }?.change }
     public func booking(of node: UInt8) -> QuotaBooking? { bookings.first { $0.node == node }?.booking }
+
+    /// The parts of the node's share that no node may spend, because a takeover of them is announced.
+    public func frozenParts(of node: UInt8) -> Int64 {
+        takeovers.reduce(0) { $1.node == node ? max($0, $1.parts) : $0 }
+    }
+
     public var budgetCells: [LedgerCell] {
         var marks: [LedgerCell] = (soldBefore == nil ? [] : [.opening]) + (isClosing ? [.closing] : [])
         marks += writeOffs.map { .writeOff($0) }

@@ -19,6 +19,11 @@ public final class QuotaAccount {
     /// When the upkeep found a budget's ledger without its key, on the partition's clock; nil if it has not.
     var orphanedMilliseconds: Int64?
 
+    /// A request was denied since the last upkeep, while an absent member held tokens.
+    var hasDeniedNeedlessly = false
+    /// The takeovers that this process has announced, and has not ended yet.
+    var takeovers: [PendingTakeover] = []
+
     /// The state that a draft's rollback restores.
     struct Spending {
         var meter = Meter()
@@ -51,8 +56,8 @@ public final class QuotaAccount {
         var hasAbsentHolder = false
         var hindrance: QuotaHindrance?
         var parts: Int64 = 0
-        /// How far other nodes have transferred or spent beyond their shares. This node leaves the same amount of its
-        /// own share unused.
+        /// The parts that this node leaves unused: as many as other nodes have transferred or spent beyond their
+        /// shares, and those of its own that a takeover has frozen.
         var debtParts: Int64 = 0
         var tokens: Int64 = 0
         /// The tokens left in the whole quota, before subtracting this node's own spending.

@@ -50,6 +50,8 @@ public struct QuotaRoster: Equatable, Sendable {
     public struct Member: Equatable, Sendable {
         public let owner: QuotaOwner
         public var isReachable = false
+        /// The node is still a member, but no node hears it.
+        public var isDead = false
         /// Set if the node has left permanently: the last time at which it may have spent tokens. The others take over
         /// its share one period later.
         public var retirement: QuotaRest?
@@ -73,6 +75,9 @@ public struct QuotaRoster: Equatable, Sendable {
     public var shareRest: QuotaRest?
     /// Like `shareRest`, for rates whose uses are not booked and whose meters a crash has lost.
     public var unbookedRest: QuotaRest?
+    /// Every node that has a lease knows the takeovers that this node has announced up to this stamp. Nil while the
+    /// format level allows none.
+    public var knownTakeovers: Stamp?
     /// When this process started, on the monotonic clock. No use in an earlier process' booking can be later than this.
     public var startMilliseconds = Int64.max
     /// By partition, the time at which this process's new copy of it was confirmed. Nil unless the data is spread.
@@ -142,6 +147,8 @@ public final class QuotaCoordinator: Sendable {
     public let isUsed = Atomic<Bool>(false)
     /// Incremented on any event that may unblock a waiting client.
     public let changeCount = Atomic<UInt64>(0)
+    /// The tick of the latest frame in which this process has announced a takeover; 0 for none.
+    public let announcedTakeoverTick = Atomic<UInt64>(0)
     /// The setting `quota-wait`: how long a command may wait for a peer's tokens.
     public let waitMilliseconds = Atomic<Int64>(0)
 
@@ -244,7 +251,7 @@ public struct QuotaFaults: OptionSet, Sendable {
     public static let cutsWindowsByWall = QuotaFaults(rawValue: 1 << 8)
     /// A node leaves nothing unused for what others have spent or transferred beyond their shares.
     public static let ignoresDebts = QuotaFaults(rawValue: 1 << 9)
-    /// The share of a retired node passes on at once, not one period later.
+    /// The share of a retired or dead node passes on at once, not one period later.
     public static let inheritsUnrested = QuotaFaults(rawValue: 1 << 10)
     /// A node that has lost its disk keeps its budgets, and spends its rates at once.
     public static let trustsEmptyDisk = QuotaFaults(rawValue: 1 << 11)
@@ -252,4 +259,8 @@ public struct QuotaFaults: OptionSet, Sendable {
     public static let forgetsBudgetsAtOnce = QuotaFaults(rawValue: 1 << 12)
     /// Bookings are dated by the node's own clock, however far it is behind.
     public static let datesByOwnClock = QuotaFaults(rawValue: 1 << 13)
+    /// A takeover does not wait for the leases that began before its announcement.
+    public static let takesOverAtOnce = QuotaFaults(rawValue: 1 << 14)
+    /// A node renews its lease although it lacks the announcement of a takeover.
+    public static let missesTakeovers = QuotaFaults(rawValue: 1 << 15)
 }

@@ -191,22 +191,25 @@ public struct QuotaHandle {
             } else if rule.kind == .budget {
                 share.left += holding.parts
             }
+            let frozenParts = rule.kind == .budget ? 0 : ledger.frozenParts(of: holding.owner.node)
             guard holding.owner != owner(roster.own) else {
                 share.parts = holding.parts
+                share.debtParts += frozenParts
                 continue
             }
             share.left -= spent(by: holding.owner.node, ledger)
-            if holding.parts > 0, rule.kind != .budget, !rule.isApproximate,
+            let booked =
+                rule.kind == .budget ? 0 : ledger.booking(of: holding.owner.node)?.spent(at: slowestMilliseconds) ?? 0
+            if holding.parts > 0 || booked > 0 || ledger.takeovers.contains(where: { $0.heir == holding.owner.node }),
+                rule.kind != .budget, !rule.isApproximate,
                 roster.absentMembers.contains(where: { $0.owner.node == holding.owner.node })
             {
                 share.hasAbsentHolder = true
             }
-            let booked =
-                rule.kind == .budget ? 0 : ledger.booking(of: holding.owner.node)?.spent(at: slowestMilliseconds) ?? 0
-            // A join shrinks every share, so a node may have spent or transferred more than it now owns. The limit
-            // holds only if the others leave that much unused.
+            // A join or a takeover shrinks a share, so a node may have spent or transferred more than it now owns. The
+            // limit holds only if the others leave that much unused.
             if !roster.faults.contains(.ignoresDebts) {
-                share.debtParts += max(rule.leastParts(forTokens: booked) - holding.parts, 0)
+                share.debtParts += max(max(rule.leastParts(forTokens: booked), frozenParts) - holding.parts, 0)
             }
         }
         for booking in formerBookings(ledger, roster) { share.left -= booking.spent(at: now.wall) }

@@ -125,9 +125,11 @@ extension QuotaHandle {
     }
 
     /// Call when a request is denied. If an absent member holds tokens of the rate, the denial counts for the finding
-    /// quotas-denied.
+    /// quotas-denied, and can start a takeover.
     public func noteDenial() {
-        if account.share.hasAbsentHolder { coordinator.noteNeedlessDenial(steady: now.steady) }
+        guard account.share.hasAbsentHolder else { return }
+        account.hasDeniedNeedlessly = true
+        coordinator.noteNeedlessDenial(steady: now.steady)
     }
 
     @inline(never)

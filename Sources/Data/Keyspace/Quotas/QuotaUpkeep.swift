@@ -6,8 +6,8 @@ import A2Base
 import A2CRDT
 
 extension QuotaHandle {
-    /// Performs the quota's periodic upkeep: records write-offs, pays debts, removes expired bookings and deleted
-    /// budgets, and returns transfers when idle. Returns whether the account is still needed.
+    /// Performs the quota's periodic upkeep: records write-offs, pays debts, advances takeovers, removes expired
+    /// bookings and deleted budgets, and returns transfers when idle. Returns whether the account is still needed.
     fileprivate func keepUp() -> Bool {
         workOutShare()
         let ledger = key.quotaLedger
@@ -23,6 +23,7 @@ extension QuotaHandle {
         if rule.kind == .fixed { holdClock() }
         renewBooking()
         if account.share.debtParts > 0 { payDebt(ledger, roster) }
+        let hasTakeovers = keepTakeoversUp(roster)
         let isOrphaned = removeDeletedBudget(ledger)
         let spent = account.spending.meter.spent(now)
         if let booking = ledger.booking(of: roster.own.node) {
@@ -38,7 +39,7 @@ extension QuotaHandle {
             }
         }
         let isIdle = Double(now.steady - account.demand.lastRequestMilliseconds) > max(2 * horizonMilliseconds, 2000)
-        guard isIdle, spent == 0, !account.demand.isListed, !isAsking else { return true }
+        guard isIdle, spent == 0, !hasTakeovers, !account.demand.isListed, !isAsking else { return true }
         if rule.kind != .budget { giveBack(key.quotaLedger, roster) }
         return isOrphaned
     }

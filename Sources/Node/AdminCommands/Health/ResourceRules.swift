@@ -69,7 +69,7 @@ let resourceRules: [FindingRule] = [
         meaning:
             "The node denies all requests to strict rate limits. Either it is new and some node has not released a share "
             + "for it, or it reaches no majority. As a warning: it denies some, while a member that it cannot reach holds "
-            + "tokens. An expelled node keeps its share for quota-isolation.",
+            + "tokens. An expelled node keeps its share for quota-isolation, and from format level 3 on so does a dead one.",
         nextStep: "restore the links, or run A2.EXPEL id DEAD for each of these nodes that has stopped for good",
         check: deniedQuotas),
     FindingRule(

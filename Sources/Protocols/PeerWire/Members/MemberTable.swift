@@ -156,14 +156,18 @@ public struct MemberTable: Equatable, Sendable {
         }
         var changed: [MemberEntry] = []
         var epoch: UInt64 = 0
+        var takeovers = TakeoverNotice()
         for former in entries where former.replica == identity.replica {
             epoch = max(epoch, former.epoch)
+            takeovers.formJoin(former.shares.takeovers)
             if former.status.isGone { continue }
             changed.append(former)
             changed[changed.count - 1].status = .replaced
         }
         changed += othersOfTheNode(identity)
         var entry = MemberEntry(identity, epoch: Self.next(epoch))
+        // The notice has to outlast the former rows, of which the oldest are dropped.
+        entry.shares.takeovers = takeovers
         // The new row inherits the placement options of the node's former row, so that the plan does not change until
         // the node states its own.
         let formers = present.filter { $0.node == identity.node }

@@ -473,7 +473,7 @@ public enum OptionTable {
         OptionRow(
             .quotaIsolation, section: "server", kind: .integer(2...31_536_000), defaultText: "600",
             summary: "Seconds without a majority after which a node denies requests to strict rate limits. The "
-                + "majority waits this long to take over an expelled node's share."
+                + "majority waits this long to take over the share of an expelled node, or from format level 3 of a dead one."
         ),
         OptionRow(
             .strong, section: "server", kind: .list, defaultText: "",

@@ -47,6 +47,8 @@ extension Scenario {
         // Busy clients of many workloads would make one run cost as much as ten others.
         if clients.count * layout.regions.reduce(0, +) > 12 { thinkMilliseconds = 300 }
         if keepsCRDTKeys { clients.append(.readiness) }
+        // With the default lease, no absence of a run is long enough for a takeover.
+        if clients.contains(.quotas), dice.chance(percent: 50) { layout.options.append("quota-isolation=4") }
     }
 
     func has(_ fault: Fault) -> Bool { faults.joined().contains { $0.fault == fault } }
