@@ -211,7 +211,7 @@ extension Cluster {
         for index in members where slots[index].node?.cluster.id == slots[slot].node?.cluster.id {
             guard let latest = slots[index].node?.versions(partition)[replica], slots[index].node?.replica != replica
             else { continue }
-            if latest > from, latest <= to {
+            if latest > from, latest <= to, !isExpelled(index, accordingTo: slot) {
                 fail("\(replica) goes on from \(from) in \(partition), and \(slots[index].number) has \(latest)")
             }
         }

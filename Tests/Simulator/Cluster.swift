@@ -457,12 +457,24 @@ public final class Cluster {
     /// writes.
     private func checkPast(_ index: Int, _ node: ClusterNode) {
         guard node.life > 1 else { return }
-        for other in slots.indices where other != index && knowsMore(other, of: node) {
+        for other in slots.indices where other != index && knowsMore(other, of: node, at: index) {
             fail("node \(slots[index].number) takes writes, and \(slots[other].number) knows more of its past")
         }
     }
 
-    private func knowsMore(_ other: Int, of node: ClusterNode) -> Bool {
+    /// Whether the node at `index` refuses the data directory of `other`. An expelled node that restarts may not know of
+    /// its expulsion and write under a spare id that the members have taken back, but no member accepts those writes.
+    func isExpelled(_ other: Int, accordingTo index: Int) -> Bool {
+        guard let incarnation = slots[other].disk?.incarnation, let table = slots[index].disk?.members else {
+            return false
+        }
+        return (KeptReplication(table)?.members ?? []).contains {
+            $0.status == .expelled && Incarnation.isOfOneDirectory($0.incarnation, incarnation)
+        }
+    }
+
+    private func knowsMore(_ other: Int, of node: ClusterNode, at index: Int) -> Bool {
+        guard !isExpelled(other, accordingTo: index) else { return false }
         var theirs: [VersionVector] = []
         if let peer = slots[other].node {
             // A node that is leaving still hands on what it has.
