@@ -58,6 +58,27 @@ import Testing
         }
     }
 
+    @Test("A node begins to follow a Redis although its clock leaps while it waits for the members")
+    func leapBeforeFollowing() {
+        simulate(Layout()) { cluster in
+            let redis = SimulatedRedis(cluster.network)
+            for delayMilliseconds in [0, 50, 100, 200, 400] {
+                cluster.delaying(cluster.paths(cluster[1]), microseconds: 100_000) {
+                    cluster.ask(cluster[1], "REPLICAOF \(redis.machine.host) 6379")
+                    cluster.pass(milliseconds: delayMilliseconds)
+                    cluster.disturbClock(of: cluster[1], with: .clockLeap, milliseconds: 3000)
+                }
+                cluster.wait {
+                    let shard = cluster.info(cluster[1])["a2_source_shard0"] ?? ""
+                    return shard.contains("state=following") ? nil : "the node does not follow: \(shard)"
+                }
+                cluster.ask(cluster[1], "REPLICAOF NO ONE")
+                cluster.pass(milliseconds: 1000)
+            }
+            redis.kill()
+        }
+    }
+
     @Test("The lease of a single node falls again once its clock is corrected") func leaseFalls() {
         simulate(Layout(regions: [1])) { cluster in
             let node = cluster[1]

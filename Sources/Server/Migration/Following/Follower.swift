@@ -186,10 +186,11 @@ final class FollowRun: Sendable {
     func awaitMembers() {
         let client = host.client(replaysPrimary: false)
         for _ in 0..<2 {
+            let wallMilliseconds = awaitTrustedMilliseconds()
             let (isStandalone, moment) = client.visit(StoredSource.partition) {
                 ($0.partition.pointee.isStandalone, $0.partition.pointee.momentMilliseconds)
             }
-            let target = max(moment, SystemClock.wallMilliseconds)
+            let target = max(moment, wallMilliseconds)
             while isActive, !isStandalone,
                 host.node.cluster.withLock({ $0.stableUnixMilliseconds <= target && $0.counted.count != 1 })
             {
@@ -197,6 +198,16 @@ final class FollowRun: Sendable {
             }
         }
         haveMembersSettled.store(isActive, ordering: .releasing)
+    }
+
+    /// Waits until the node may stamp writes with its wall clock, and returns that clock's time. If a clock that has
+    /// jumped ahead were read, the stable cut would need as long as the jump to reach its time.
+    private func awaitTrustedMilliseconds() -> Int64 {
+        while true {
+            let now = SystemClock.wallMilliseconds
+            if !isActive || host.mayWrite(now) && host.node.writeGate == nil { return now }
+            MigrationHost.sleep(milliseconds: 10)
+        }
     }
 
     /// Runs `body` again after each link failure, with a pause, until it returns or the run ends. A `stop` failure
