@@ -70,7 +70,9 @@ let resourceRules: [FindingRule] = [
             "The node denies all requests to strict rate limits. Either it is new and some node has not released a share "
             + "for it, or it reaches no majority. As a warning: it denies some, while a member that it cannot reach holds "
             + "tokens. An expelled node keeps its share for quota-isolation, and from format level 3 on so does a dead one.",
-        nextStep: "restore the links, or run A2.EXPEL id DEAD for each of these nodes that has stopped for good",
+        nextStep:
+            "restore the links. At format level 3 a majority takes over a dead node's share after quota-isolation; "
+            + "otherwise run A2.EXPEL id DEAD for each of these nodes that has stopped for good",
         check: deniedQuotas),
     FindingRule(
         code: .memoryFull, severity: .critical,
