@@ -311,6 +311,7 @@ public final class Cluster {
         if seeds.isEmpty, slots[index].disk?.cluster.id == nil, slots.contains(where: { $0.node != nil }) {
             mayHaveTwoClusters = true
         }
+        settings.readableLevel = plan.readableLevel
         settings.timing = plan.timing
         settings.timing.tunnelMilliseconds = 0
         settings.placement = placement(index)

@@ -4,6 +4,7 @@ import A2Base
 import A2CRDT
 import A2Keyspace
 import A2Membership
+import A2PeerWire
 import A2Replication
 
 public struct ClusterPlan: Sendable {
@@ -102,6 +103,8 @@ public struct ClusterPlan: Sendable {
     public var slowWalkMilliseconds = 0
     /// Keys with the tag {a} can be quotas.
     public var hasQuotas = false
+    /// The highest format level that a node reads, if it starts now.
+    public var readableLevel = FormatLevel.released
     /// Whether every partition has all databases, as on a real node. Otherwise most partitions of a node without a disk
     /// have only two, which is quicker.
     var hasAllDatabases = false

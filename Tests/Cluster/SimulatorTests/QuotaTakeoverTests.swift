@@ -2,11 +2,13 @@
 import A2Backlog
 import A2Base
 import A2CRDT
+import A2Commands
 import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2PeerWire
 import A2TestSupport
+import Synchronization
 import Testing
 
 @testable import A2Replication
@@ -87,6 +89,60 @@ import Testing
         for index in 0...1 { world.crashAndStart(index) }
         world.drain(quota, on: 0, 2, for: 90_000, every: 250)
         #expect(admitted(quota, on: 0, of: world) >= 200 && world.violations == [])
+    }
+
+    @Test("Nothing is taken over while a member may have a lease of unknown length from format level 2")
+    func leaseOfLevelTwo() {
+        let world = QuotaWorld(nodes: 3) { plan in
+            plan.timing.quotaIsolationMilliseconds = 60_000
+            plan.readableLevel = .base
+        }
+        world.cluster.plan.readableLevel = .third
+        for index in 0..<3 { world.crashAndStart(index) }
+        world.pass(5000)
+        let quota = world.make("sliding 30 500 0")
+        world.isolate(2)
+        world.cluster.plan.timing.quotaIsolationMilliseconds = 3000
+        for index in 0...1 { world.crashAndStart(index) }
+        world.pass(5000)
+        #expect(world.scenario.node(0).core.node.backlog.formatLevel == .base)
+        world.scenario.node(0).stack.request(.raiseFormatLevel(.third), world.cluster.moment(0))
+        world.drain(quota, on: 0, 1, 2, for: 40_000, every: 250)
+        #expect(world.scenario.node(0).core.node.backlog.formatLevel == .third)
+        #expect(world.violations == [])
+    }
+
+    @Test("A node that is cut off does not announce takeovers of the majority's shares") func isolatedNode() {
+        let world = QuotaWorld(nodes: 3, adjust: { $0.timing.quotaIsolationMilliseconds = 60_000 })
+        let quota = world.make("sliding 30 1000 0")
+        world.isolate(0)
+        world.drain(quota, on: 0, for: 20_000, every: 250)
+        #expect(world.scenario.node(0).core.node.quotas.announcedTakeoverTick.load(ordering: .relaxed) == 0)
+    }
+
+    @Test("A member gets a lease from an heir that has changed its replica id while the member was down")
+    func renamedHeir() {
+        let (world, quota) = strand("sliding 30 1000 0", nodes: 5)
+        world.scenario.crash(1)
+        world.drain(quota, on: 0, for: 15_000)
+        let former = world.scenario.node(0).replica
+        for index in [0, 3, 4] { world.crashAndStart(index) }
+        world.pass(10_000)
+        #expect(world.scenario.node(0).replica != former)
+        world.cluster.start(1, seeds: [0, 3, 4])
+        world.drain(quota, on: 1, for: 30_000)
+        #expect(admitted(quota, on: 1, of: world) >= 100 && world.violations == [])
+    }
+
+    /// The share can grow between two takeovers, so that both heirs complete theirs.
+    @Test("The announcements of two heirs freeze the sum of their parts") func twoHeirs() {
+        var ledger = QuotaLedger()
+        for heir: UInt8 in 1...2 {
+            LedgerCell.takeover(of: 3, by: heir).name(database: 0).withView { name in
+                "10".withBytes { ledger.add(name: name, value: $0, database: 0) }
+            }
+        }
+        #expect(ledger.frozenParts(of: 3) == 20)
     }
 
     @Test("Neither a budget, nor a rate without a majority, nor one at format level 2 is taken over")

@@ -183,7 +183,7 @@ extension QuotaExchange {
     }
 
     /// The link from a member, if this node has caught up with that member's version report and its stream.
-    private func toldLink(_ holder: Shareholder) -> PeerLink? {
+    func toldLink(_ holder: Shareholder) -> PeerLink? {
         holder.replica.flatMap { network.downstream(from: $0) }.flatMap {
             replicator.hasShownAll($0) && !replicator.hasHoles($0) ? $0 : nil
         }
@@ -396,7 +396,10 @@ extension QuotaExchange {
             }
             return member
         }
-        roster.knownTakeovers = shares.ownNotices?.known
+        roster.knownTakeovers = areAllLeasesStated ? shares.ownNotices?.known : nil
+        roster.reachesMajority = isMajority {
+            network.downstream(from: $0) != nil && network.detector.condition(of: $0) == .alive
+        }
         if network.holdings.isAnnouncing { noteCopies(in: &roster, now) }
         shares.roster = roster
         node.quotas.roster = roster

@@ -17,8 +17,8 @@ import Synchronization
 struct OwnNotices {
     fileprivate enum Step {
         case idle
-        /// The frames get a head start. If the notice came first and this node died, the members would lose their
-        /// leases. The pause also limits how often the member table changes.
+        /// The frames have to reach a majority first. If the notice came before them and this node died, the members
+        /// would lose their leases. The pause limits how often the member table changes.
         case pausing(tick: UInt64, untilMilliseconds: Int64)
         case awaitingMajority(tick: UInt64)
     }
@@ -52,7 +52,9 @@ extension QuotaExchange {
             let pause = settings.timing.quotaIsolationMilliseconds / OwnNotices.noticesPerLeaseMax
             notices.step = .pausing(tick: announced, untilMilliseconds: now.monotonicMilliseconds + pause)
         case .pausing(let tick, let until):
-            guard now.monotonicMilliseconds >= until else { return }
+            guard now.monotonicMilliseconds >= until,
+                isMajority(with: { replicator.stability.applied(by: $0)[replica].tick >= tick })
+            else { return }
             let notice = TakeoverNotice(tick: tick, unaware: otherHolders.map(\.node))
             raiseOwnRecord { $0.takeovers = notice }
             notices.step = .awaitingMajority(tick: tick)
@@ -73,8 +75,15 @@ extension QuotaExchange {
         }
     }
 
-    /// The longest `quota-isolation` of any node. A node that has been away since level 2 has stated none, but its
-    /// lease is no longer than those which the others grant.
+    /// Whether this node and the members whose replicas pass the test are a majority.
+    func isMajority(with isIncluded: (Replica) -> Bool) -> Bool {
+        holders.hasMajority(of: otherHolders.filter { $0.replica.map(isIncluded) == true }.map(\.node) + [nodeID])
+    }
+
+    /// False while a node has been away since format level 2. Its lease may be longer than any that is granted now.
+    var areAllLeasesStated: Bool { otherHolders.allSatisfy { !$0.isAdmitted || $0.record.lease != LeaseStatement() } }
+
+    /// The longest `quota-isolation` of any node.
     private var longestLeaseMilliseconds: Int64 {
         let lengths =
             otherHolders.map(\.record.lease.lengthMilliseconds) + shares.reports.values.map(\.isolationMilliseconds)
@@ -91,8 +100,11 @@ extension QuotaExchange {
 
     private func hasFrames(of row: MemberEntry) -> Bool {
         if replicator.fences[row.replica].tick >= row.shares.takeovers.tick { return true }
-        // A departed replica sends no more fences, but the members have all that is left of its frames.
-        return network.members.current(row.replica)?.status.isGone == true && hasCaughtUpWithAll
+        // A departed replica sends no more fences, but the members have all that is left of its frames. So has its node
+        // alone, if that is admitted: an announcement is synced before it is sent, and a loss ends the admission.
+        guard network.members.current(row.replica)?.status.isGone == true else { return false }
+        return hasCaughtUpWithAll
+            || otherHolders.contains { $0.node == row.node && $0.isAdmitted && toldLink($0) != nil }
     }
 
     /// Removes this node from the notices whose frames are on its disk. It then needs no fence for them after a

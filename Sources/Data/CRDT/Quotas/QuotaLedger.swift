@@ -194,9 +194,10 @@ public struct QuotaLedger: Sendable {
     public func change(of node: UInt8) -> Int64? { parts.first { $0.node == node }?.change }
     public func booking(of node: UInt8) -> QuotaBooking? { bookings.first { $0.node == node }?.booking }
 
-    /// The parts of the node's share that no node may spend, because a takeover of them is announced.
+    /// The parts of the node's share that no node may spend, because a takeover of them is announced. Two
+    /// announcements add up, because both can be completed if the share grows in between.
     public func frozenParts(of node: UInt8) -> Int64 {
-        takeovers.reduce(0) { $1.node == node ? max($0, $1.parts) : $0 }
+        takeovers.reduce(0) { $1.node == node ? $0 + $1.parts : $0 }
     }
 
     public var budgetCells: [LedgerCell] {

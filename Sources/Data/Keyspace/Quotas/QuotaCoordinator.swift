@@ -76,8 +76,10 @@ public struct QuotaRoster: Equatable, Sendable {
     /// Like `shareRest`, for rates whose uses are not booked and whose meters a crash has lost.
     public var unbookedRest: QuotaRest?
     /// Every node that has a lease knows the takeovers that this node has announced up to this stamp. Nil while the
-    /// format level allows none.
+    /// format level allows none, or the length of a node's lease is unknown.
     public var knownTakeovers: Stamp?
+    /// This node and the healthy members that it is linked to are a majority.
+    public var reachesMajority = false
     /// When this process started, on the monotonic clock. No use in an earlier process' booking can be later than this.
     public var startMilliseconds = Int64.max
     /// By partition, the time at which this process's new copy of it was confirmed. Nil unless the data is spread.

@@ -41,7 +41,8 @@ extension QuotaHandle {
                 withdraw(takeover)
             }
         }
-        for member in roster.members where isWanted && hindrance == nil {
+        // A node that is cut off takes all others for dead, and would freeze their shares when its links return.
+        for member in roster.members where isWanted && hindrance == nil && roster.reachesMajority {
             let node = member.owner.node
             guard !ledger.takeovers.contains(where: { $0.node == node }) else { continue }
             announceTakeover(of: node, parts: takeableParts(of: node, holdings, roster), roster)
@@ -64,6 +65,7 @@ extension QuotaHandle {
     private func announceTakeover(of node: UInt8, parts: Int64, _ roster: QuotaRoster) {
         guard rule.fractionalTokens(inParts: parts) >= QuotaOffer.tokensMin else { return }
         freeze(parts, in: .takeover(of: node, by: roster.own.node))
+        key.context.pointee.quotas.needsDisk = true
         let stamp = key.partition.pointee.draftStamp
         account.takeovers.append(PendingTakeover(node: node, stamp: stamp))
         coordinator.announcedTakeoverTick.max(stamp.tick, ordering: .relaxed)
