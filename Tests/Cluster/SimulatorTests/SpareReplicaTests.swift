@@ -36,6 +36,16 @@
             return scenario.node(index).replica
         }
 
+        @Test("The log does not call a node removed that has only changed its replica id") func formerID() {
+            let scenario = trio()
+            scenario.crash(2)
+            #expect(crash(1, losesDisk: true, scenario).isPooled)
+            scenario.cluster.start(2, seeds: [0, 1])
+            var texts: [String] { scenario.node(0).lines.map(\.text).filter { $0.hasPrefix("finished removing") } }
+            #expect(scenario.passes(120_000) { !texts.isEmpty })
+            #expect(texts.allSatisfy { $0.contains("the former replica") }, "\(texts)")
+        }
+
         private func sharedSpares(_ scenario: DirectedScenario) -> Set<Replica> {
             Set(scenario.node(0).network.spares.ids).intersection(scenario.node(1).network.spares.ids)
         }

@@ -57,9 +57,9 @@ extension Replicator {
             guard stability.settleCut.unixMilliseconds > due else { continue }
             if entry.isClosed {
                 network.members.free(gone)
-                log(
-                    .notice,
-                    "finished removing \(entry.label): every member has its writes, and its replica id can be reused")
+                let isFormerID = network.members.present.contains { $0.node == entry.node }
+                let subject = isFormerID ? "the former replica \(gone) of \(entry.label)" : entry.label
+                log(.notice, "finished removing \(subject): every member has its writes, and its id can be reused")
             } else if hasSettled(gone) {
                 network.members.close(gone)
             } else {
