@@ -67,8 +67,9 @@ extension QuotaExchange {
             if notices.awaitingLeases.isEmpty {
                 log(
                     .notice,
-                    "a rate limit denies requests while a dead member holds its tokens: this node takes them over in "
-                        + "\(String(roughMilliseconds: wait)) and one window, unless the member returns")
+                    "a rate limit denies requests while a dead member holds its tokens: this node takes them over after "
+                        + "at least \(String(roughMilliseconds: wait)) and one window, unless the member returns or this "
+                        + "node restarts")
             }
             notices.awaitingLeases.append((tick, now.monotonicMilliseconds + wait))
             notices.step = .idle

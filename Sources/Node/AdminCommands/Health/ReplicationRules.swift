@@ -97,8 +97,9 @@ let replicationRules: [FindingRule] = [
         }
     },
     FindingRule(
-        code: .memberJoining, severity: .warning, isShared: true, meaning: "Not every member counts a new node yet.",
-        nextStep: "wait, and check that all members reach it"
+        code: .memberJoining, severity: .warning, isShared: true,
+        meaning: "Not every member counts a new node yet, or a node that has taken a new replica id after a crash.",
+        nextStep: "start any member that is down, and check that all members reach it"
     ) { facts in
         facts.peers.filter { $0.membership == "joining" }.map {
             Observation(evidence: "\($0.name) is joining", subject: $0.name)

@@ -71,8 +71,8 @@ let resourceRules: [FindingRule] = [
             + "for it, or it reaches no majority. As a warning: it denies some, while a member that it cannot reach holds "
             + "tokens. An expelled node keeps its share for quota-isolation, and from format level 3 on so does a dead one.",
         nextStep:
-            "restore the links. At format level 3 a majority takes over a dead node's share after quota-isolation; "
-            + "otherwise run A2.EXPEL id DEAD for each of these nodes that has stopped for good",
+            "restore the links, or run A2.EXPEL id DEAD for each of these nodes that has stopped for good. Without that, "
+            + "a majority at format level 3 takes over each denied limit after quota-isolation",
         check: deniedQuotas),
     FindingRule(
         code: .memoryFull, severity: .critical,
