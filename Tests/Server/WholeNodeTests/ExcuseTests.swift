@@ -59,6 +59,18 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         #expect(verdicts.outside == verdicts.outside.map { _ in nil })
     }
 
+    @Test("A node depends on the holders of other regions only while it catches up after a network partition")
+    func standIns() {
+        var story = Story(copies: 1).with(.cutLinks, links: [Link(3, 1), Link(3, 2)])
+        story.guarantees.placements[0].regions = [1: 0, 2: 0, 3: 1]
+        story.guarantees.placements[0].held = [1: PartitionSet(0), 2: PartitionSet(1), 3: .all]
+        let returned = story.with(.slowness, [1], seconds: 200).guarantees
+        #expect(returned.excuse(forFailureOf: Story.call(.spread, after: 75_000)) == .slowness)
+        #expect(returned.excuse(forFailureOf: Story.call(.spread, after: 75_001)) == nil)
+        #expect(returned.excuse(forFailureOf: Story.call(.spread, partition: 1, after: 75_000)) == nil)
+        #expect(story.guarantees.excuse(forFailureOf: Story.call(.spread, after: 61_000)) == nil)
+    }
+
     private static func ofFailure(_ excuse: Excuse) -> Verdicts? {
         func judge(_ story: Story, _ inside: Request, _ outside: Request...) -> Verdicts {
             (story.guarantees.excuse(forFailureOf: inside), outside.map(story.guarantees.excuse(forFailureOf:)))

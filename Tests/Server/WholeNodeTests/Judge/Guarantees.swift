@@ -88,7 +88,9 @@ struct Guarantees {
         let places = placements(of: request, recent)
         let impairing = recent.filter { $0.impairment.contains(now) }
         let used = nodes(usedFor: service, by: request, places, impairing)
-        for disturbance in impairing where disturbance.involves(used) {
+        let standIns = standIns(for: service, request, places, impairing)
+        for disturbance in impairing
+        where disturbance.involves(disturbance.period.overlaps(request.time) ? used.union(standIns) : used) {
             if let excuse = excuse(whileAdaptingTo: disturbance, during: request.time, places, impairing) {
                 return excuse
             }
@@ -109,6 +111,18 @@ struct Guarantees {
         }
         if hasLacked { return .recovery }
         return service == .quorum && hasLostSecondCopy(request) ? .secondLostCopy : nil
+    }
+
+    /// The holders in all regions, if the client's node may be catching up after a network partition; otherwise none.
+    private func standIns(
+        for service: Service, _ request: Request, _ places: ArraySlice<Placement>, _ faults: [Disturbance]
+    ) -> [Int] {
+        let isCatchingUp = faults.contains { cut in
+            cut.kind == .cutLinks && cut.endMilliseconds < request.time.lowerBound
+                && cut.links.contains { $0.ends.contains(request.node) } && !places.allSatisfy { $0.bridges(cut) }
+        }
+        guard service == .spread, isCatchingUp else { return [] }
+        return places.flatMap { $0.holders(of: request.partitions, inRegion: nil) }
     }
 
     /// The excuse for a call made while the other nodes are still noticing a fault and routing around it; nil if there
