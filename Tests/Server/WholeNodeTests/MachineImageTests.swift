@@ -229,7 +229,7 @@ extension SimulatedCluster {
     }
 
     @Test("A distant successor gets its vote although the near voters keep committing") func distantSuccessor() {
-        simulate(Layout(hasKeyspace: true), mutation: ConsensusFaults.ignoresRoundTrip, symptom: "LOADING") { cluster in
+        simulate(Layout(hasKeyspace: true), mutation: ConsensusFaults.ignoresRoundTrip, symptom: "a vote") { cluster in
             let voter = cluster.voter(of: 3)
             cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
             cluster.stop(cluster[3])
@@ -239,7 +239,8 @@ extension SimulatedCluster {
                 at: 1, everyMilliseconds: 30, { _ in ["INCR s:k"] },
                 during: {
                     cluster.start(cluster[3])
-                    cluster.awaitReady([cluster[3]])
+                    let client = cluster.client(3)
+                    cluster.wait { client.call("A2.READY").errorText.map { "the successor waits for a vote: \($0)" } }
                     cluster.expect(cluster.voter(of: 3) != voter, "the successor is ready without a vote")
                 })
         }
