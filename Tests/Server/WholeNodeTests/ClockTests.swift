@@ -21,6 +21,29 @@ import Testing
         }
     }
 
+    @Test("A node that has read nothing from its new links for a full disk does not blame its clock")
+    func unreadLinks() {
+        simulate(Layout(hasSmallLimits: true)) { cluster in
+            let disk = cluster[3].machine.disk
+            cluster[3].allowedErrors.append((["No space left", "the disk is full"], .max))
+            let value = String(repeating: "x", count: 10_000)
+            func write(seconds: Int) {
+                for second in 0..<seconds {
+                    for id in 1...2 { cluster.ask(cluster[id], "SET \(id):\(second % 4) \(value)") }
+                    cluster.pass(milliseconds: 1000)
+                }
+            }
+            disk.capacityBytes = disk.usedBytes
+            write(seconds: 20)
+            cluster[3].process?.kill()
+            cluster.start(cluster[3])
+            write(seconds: 80)
+            disk.capacityBytes = .max
+            cluster.pass(milliseconds: 5000)
+            cluster.expect("SET k v", at: 3, gives: "OK")
+        }
+    }
+
     @Test("Beside a peer whose clock is ahead, no stamp is beyond the lease on the disk") func peerAhead() {
         simulate(Layout(regions: [2]), mutation: ServerFaults.leasesByWallClock, symptom: "lease") { cluster in
             cluster[2].machine.wallOffsetMilliseconds += 20_000

@@ -54,9 +54,13 @@ extension Replicator {
 
 extension PeerLink {
     /// Records the peer's wall clock as the baseline for the delay of its heartbeats. Call for a message that precedes
-    /// all frames, because it has waited in no queue.
-    func noteFirstClockReading(unixMilliseconds: Int64, _ now: Moment) {
-        _ = receiving.heartbeatDelay.note(unixMilliseconds: unixMilliseconds, now)
+    /// all frames, because it has waited behind none. It was sent within `handshakeMilliseconds` of the link's opening,
+    /// but a node with a full disk reads it much later.
+    func noteFirstClockReading(unixMilliseconds: Int64, handshakeMilliseconds: Int64, _ now: Moment) {
+        let arrival = Moment(
+            unixMilliseconds: now.unixMilliseconds,
+            monotonicMilliseconds: min(now.monotonicMilliseconds, openedMilliseconds + handshakeMilliseconds))
+        _ = receiving.heartbeatDelay.note(unixMilliseconds: unixMilliseconds, arrival)
         receiving.clockLeadMillisecondsMax = min(max(unixMilliseconds, 0), 1 << 44) - openedMilliseconds
     }
 }

@@ -21,7 +21,10 @@ final class FitnessExchange: PeerProtocol {
         guard case .fitness(let report, let unixMilliseconds) = message, let peer = link.peerReplica else {
             return network.reject(message, link)
         }
-        if link.fitness.received == nil { link.noteFirstClockReading(unixMilliseconds: unixMilliseconds, now) }
+        if link.fitness.received == nil {
+            link.noteFirstClockReading(
+                unixMilliseconds: unixMilliseconds, handshakeMilliseconds: settings.timing.handshakeMilliseconds, now)
+        }
         let former = network.fitness(of: peer)
         link.fitness.received = report
         let current = network.fitness(of: peer)
