@@ -59,7 +59,9 @@ extension Replicator {
                 network.members.free(gone)
                 let isFormerID = network.members.present.contains { $0.node == entry.node }
                 let subject = isFormerID ? "the former replica \(gone) of \(entry.label)" : entry.label
-                log(.notice, "finished removing \(subject): every member has its writes, and its id can be reused")
+                log(
+                    .notice,
+                    "finished removing \(subject): every member has its writes, and the replica id can be reused")
             } else if hasSettled(gone) {
                 network.members.close(gone)
             } else {
