@@ -133,6 +133,20 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A client that has blocked before an adoption keeps waiting when its former home stops") func formerHome() {
+        simulate(Layout(copies: 2)) { cluster in
+            let keys = (0..<8).map { "v:jobs\($0)" }
+            let workers = keys.map { key in
+                cluster.concurrently { cluster.expect("BLPOP \(key) 25", at: 3, gives: "\(key) one") }
+            }
+            cluster.pass(milliseconds: 1000)
+            cluster.expect(adopt + " FORCE", at: 1, gives: "OK")
+            for id in 1...2 { cluster.restart(cluster[id]) }
+            for key in keys { cluster.ask(cluster[3], "RPUSH \(key) one") }
+            for join in workers { join() }
+        }
+    }
+
     @Test("A WATCH from before a conversion fails its transaction", arguments: [regions, Layout(copies: 2)])
     func watches(layout: Layout) {
         simulate(layout) { cluster in

@@ -509,7 +509,7 @@ public final class RemoteBatch {
         }
     }
 
-    var nullArray: [UInt8] { Array((context.protocolVersion == 3 ? "_\r\n" : "*-1\r\n").utf8) }
+    public var nullArray: [UInt8] { Array((context.protocolVersion == 3 ? "_\r\n" : "*-1\r\n").utf8) }
 
     /// Appends a piece that already has its reply, to be merged with the other replies to the same command.
     func appendAnswered(_ reply: [UInt8]) {

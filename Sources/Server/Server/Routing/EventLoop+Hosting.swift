@@ -114,6 +114,10 @@ extension EventLoop {
         switch client.connection.pointee.suspension {
         case .keys(let waiter): guard withdraw(waiter) else { return }
         case .admission: break
+        case .remote:
+            // The command is cancelled even if it has not blocked there yet, because it may be waiting for the very
+            // handover that has sent this cancellation.
+            return routing.remote.unblock(client.connection.session.pointee.id, .timeout, now: steadyMilliseconds)
         default:
             cancelWait(of: client.connection, .timeout)
             return

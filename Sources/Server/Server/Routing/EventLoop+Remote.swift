@@ -113,6 +113,13 @@ extension EventLoop {
         case .completed(let batch, let output):
             batch.update(&connection.session.pointee)
             connection.pointee.hosted?.session.restitution = batch.restitution
+            if let hosted = connection.pointee.hosted, hosted.phase == .cancelled, batch.blockingCommand != nil,
+                output == batch.nullArray
+            {
+                // Only the client's own node knows whether the time is up, or the command goes to another home.
+                hosted.session.stop()
+                return resume(connection)
+            }
             if let (command, words, replyBytes) = batch.listing, let output, isOvertaken(command, connection) {
                 sockets.deliver(reply: Array(output.dropLast(replyBytes)), to: connection)
                 runAgain(words, connection)
