@@ -37,6 +37,40 @@ import Testing
         }
     }
 
+    @Test("A node serves reads although its disk fills while frames wait for a relayed run", arguments: [false, true])
+    func relayedBurst(isRelayLate: Bool) {
+        simulate(Layout(regions: [1, 2], fsync: "everysec", hasSmallLimits: true)) { cluster in
+            cluster.expectedErrors += ["No space left", "the disk is full"]
+            let keys = (0..<100).map { "key:\($0)" }
+            let writes = keys.map { "SET \($0) \(String(repeating: "x", count: 10_000))" }
+            var target = 0
+            var late: [SimNetwork.Path] = []
+            cluster.writing(at: 1, everyMilliseconds: 1, { _ in ["INCR n"] }) {
+                cluster.pass(milliseconds: 700)
+                let sent = [2, 3].map { cluster.figure("total_net_repl_output_bytes", at: $0) }
+                target = sent[0] > sent[1] ? 3 : 2
+                late = cluster.paths(cluster[isRelayLate ? 5 - target : 1], cluster[target])
+                for path in late { path.delayMicroseconds = 1_000_000 }
+                cluster.pass(milliseconds: 300)
+                // These frames overtake the mark that begins their run.
+                if !isRelayLate { for write in writes { cluster.ask(cluster[1], write) } }
+            }
+            // After a pause the origin sends directly, so the next frames overtake the relayed ones.
+            cluster.pass(milliseconds: 100)
+            if isRelayLate { _ = cluster.ask(cluster[1], writes.map(\.words)) }
+            cluster.pass(milliseconds: 100)
+            let disk = cluster[target].machine.disk
+            disk.capacityBytes = disk.usedBytes
+            for path in late { path.delayMicroseconds = 100 }
+            cluster.pass(milliseconds: 2000)
+            let reply = cluster.client(target).run([["EXISTS"] + keys])[0]
+            cluster.expect(!reply.isError, "a read gets \(reply.leaves)")
+            disk.capacityBytes = .max
+            cluster.awaitEqualData()
+            cluster.expect(cluster.figure("a2_gaps", at: target) == 0, "the stream had a gap")
+        }
+    }
+
     @Test("A restore that has no room beside the old state says so, and changes nothing") func restore() {
         simulate(Layout(regions: [1])) { cluster in
             let node = cluster[1]

@@ -68,9 +68,9 @@ final class PeerLink {
     var heardMilliseconds: Int64
     /// This node has stopped reading the link since `heardMilliseconds`, to let its own log catch up.
     var wasPausedForLog = false
-    /// The decompressed size of the messages in the last delivery.
+    /// The bytes that have been decompressed, or released from `relayInbox`, since the last delivery began.
     var expandedBytes = 0
-    /// Whether the current delivery (one call of `PeerNetwork.receive`) has decompressed enough and must stop. The host
+    /// Whether the current delivery (one call of `PeerNetwork.receive`) has expanded enough and must stop. The host
     /// checks only between deliveries whether the log is behind. One read can expand to more than the backlog holds,
     /// and the peer thread would then wait for a full disk with a partition locked.
     var hasExpandedEnough: Bool { expandedBytes >= workLimit(1 << 20, small: 16 << 10) }

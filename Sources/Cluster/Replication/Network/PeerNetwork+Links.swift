@@ -292,8 +292,8 @@ extension PeerNetwork {
     /// The size of the unsent answers to the peer's requests. While it is too large, the link is not read.
     public func waitingByteCount(link number: Int) -> Int { link(number)?.waitingByteCount ?? 0 }
 
-    /// Whether `receive` stopped early because it had decompressed enough, so that whole messages may be left. The host
-    /// must then call `receive` again before it reads more.
+    /// Whether the link's messages are handled no further because they have expanded enough, so that whole ones may be
+    /// left. The host must then call `receive` again before it reads more.
     public func hasWaitingInput(link number: Int) -> Bool {
         link(number).map { !$0.isClosing && $0.hasExpandedEnough } ?? false
     }
@@ -317,6 +317,7 @@ extension PeerNetwork {
     }
 
     private func takeMessages(_ bytes: inout ByteBuffer, _ link: PeerLink, _ now: Moment) {
+        takeFromRelayInbox(link, now)
         while !link.isClosing {
             if link.hasExpandedEnough { return }
             let limit =
@@ -330,13 +331,14 @@ extension PeerNetwork {
                     advance(link, message, now)
                 } else if case .relay(.part(let origin, _, _, _)) = message {
                     take(message, link, now)
-                    if let stream = downstream(from: origin) { takeWaitingMessages(stream, now) }
+                    if let stream = downstream(from: origin) { takeFromRelayInbox(stream, now) }
                 } else if link.relayInbox.isBlocked {
                     link.relayInbox.waiting.append(bytes.view.slice(0, byteCount))
                     // Close the link if too much is waiting. The next link resumes the stream.
                     if link.relayInbox.waiting.count > 2 * RelayInbox.bytesMax { close(link) }
                 } else {
                     unwrap(message, latest: latest, link, now)
+                    takeFromRelayInbox(link, now)
                 }
                 bytes.consume(byteCount)
             } catch {
@@ -346,12 +348,21 @@ extension PeerNetwork {
         bytes.removeAll()
     }
 
-    /// Handles the messages that have waited for a relayed part.
-    private func takeWaitingMessages(_ link: PeerLink, _ now: Moment) {
+    /// Handles the relayed parts that are next in the link's stream, and the messages that have waited for them. One
+    /// late part can release many megabytes, so they count as an expansion, and the rest is left to the next delivery.
+    private func takeFromRelayInbox(_ link: PeerLink, _ now: Moment) {
         let inbox = link.relayInbox
-        while !link.isClosing, !inbox.isBlocked,
-            let (message, byteCount, latest) = try? LinkMessage.decode(inbox.waiting.view, bytesMax: .max)
-        {
+        while link.isEstablished, !link.hasExpandedEnough {
+            if let part = inbox.takeNext() {
+                link.expandedBytes += part.frames.count
+                let position = part.position == 0 ? link.receiving.receivedPosition : part.position
+                part.frames.withView { dispatch(.frames(position: position, frames: $0), link, now) }
+                continue
+            }
+            guard !inbox.isBlocked,
+                let (message, byteCount, latest) = try? LinkMessage.decode(inbox.waiting.view, bytesMax: .max)
+            else { break }
+            link.expandedBytes += byteCount
             unwrap(message, latest: latest, link, now)
             inbox.waiting.consume(byteCount)
         }

@@ -102,9 +102,8 @@ struct RegionRelay {
         }
     }
 
-    /// Handles a relay message. `deliver` gets the frames that are next in a stream, with the link of their origin.
-    func receive(_ message: RelayMessage, _ link: PeerLink, deliver: (PeerLink, _ position: UInt64, ByteView) -> Void) {
-        var stream = link
+    /// Notes a relay message in the `RelayInbox` of its stream, from which the network takes what is next in order.
+    func receive(_ message: RelayMessage, _ link: PeerLink) {
         switch message {
         case .forward(let target, let number):
             link.relayInbox.targets.removeAll { $0.replica == target }
@@ -112,12 +111,7 @@ struct RegionRelay {
         case .begin(let number): link.relayInbox.begin(at: number)
         case .end(let number): link.relayInbox.end(before: number)
         case .part(let origin, let number, let position, let frames):
-            guard let direct = network.downstream(from: origin) else { return }
-            stream = direct
-            stream.relayInbox.insert(frames, number: number, position: position)
-        }
-        while stream.isEstablished, let (position, frames) = stream.relayInbox.takeNext() {
-            frames.withView { deliver(stream, position == 0 ? stream.receiving.receivedPosition : position, $0) }
+            network.downstream(from: origin)?.relayInbox.insert(frames, number: number, position: position)
         }
     }
 }

@@ -182,8 +182,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         case (.frames(let position, let frames), false):
             RegionRelay(network).forward(frames, position: position, from: link)
             receiveFrames(link, position: position, frames, now)
-        case (.relay(let message), false):
-            RegionRelay(network).receive(message, link) { receiveFrames($0, position: $1, $2, now) }
+        case (.relay(let message), false): RegionRelay(network).receive(message, link)
         case (.acknowledgementRequest, false): link.receiving.requestedPosition = link.receiving.receivedPosition
         case (.jumped(let position), false): receiveJump(link, to: position)
         case (.heartbeat(let heartbeat), false): receive(heartbeat, link, now)
