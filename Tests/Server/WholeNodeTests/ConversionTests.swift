@@ -177,6 +177,30 @@ extension SimulatedCluster {
         }
     }
 
+    /// The owner copies the keys. It then hands over, so that the outcome need not wait behind the copies on its link.
+    @Test("The copies of a failed release stay hidden although they arrive after the cleanup") func lateCopies() {
+        simulate(Layout()) { cluster in
+            for line in ["A2.KEYSPACE CREATE v PREFIX v:", "A2.KEYSPACE OWNER v 1", "FT.CREATE i SCHEMA n NUMERIC"] {
+                cluster.ask(cluster[1], line)
+            }
+            _ = cluster.ask(cluster[1], (0..<30).map { ["HSET", "v:\($0)", "n", "1"] })
+            let path = cluster.network.path(from: 1, to: 3)
+            path.delayMicroseconds = 800_000
+            var isCopying = false
+            cluster.onProbe = { _, name in if name == "a release writes keys" { isCopying = true } }
+            let join = cluster.concurrently { cluster.client(2).call(release) }
+            while !isCopying { cluster.pass(milliseconds: 1) }
+            cluster.ask(cluster[2], "A2.KEYSPACE OWNER v 2")
+            cluster.wait { cluster[3].hasLogged("has not released") ? nil : "the release does not fail" }
+            for _ in 0..<400 {
+                for line in ["DBSIZE", "FT.SEARCH i * LIMIT 0 0"] { cluster.expect(line, at: 3, gives: "30") }
+                cluster.expect(cluster.ask(cluster[3], "KEYS *").leaves.count == 30, "KEYS is wrong")
+                cluster.pass(milliseconds: 5)
+            }
+            join()
+        }
+    }
+
     @Test("A conversion that cannot work says why, and changes nothing") func refusals() {
         simulate(Layout()) { cluster in
             for mixed in ["MSET v:k 1 other 1", "EVAL redis.call('get','v:k')redis.call('get','other') 0"] {

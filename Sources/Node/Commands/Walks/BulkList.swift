@@ -104,9 +104,11 @@ extension Invocation {
 
     public func withoutHiddenKeys(_ keys: ListableKeys?) -> ListableKeys? {
         guard node.cluster.keyspaces.generation != 0, !partitions.isSingle else { return keys }
+        let strong = strongConverted
+        if strong.isEmpty { return keys }
         let database = session.database
         var visible = keys ?? .all
-        visible.hidden = node.cluster.keyspaces.contents.hiding(on: node.id, strong: strongConverted).filter {
+        visible.hidden = node.cluster.keyspaces.contents.hiding(members: node.memberNodes, strong: strong).filter {
             $0.database == database
         }
         return visible.hidden.isEmpty ? keys : visible

@@ -42,8 +42,9 @@ public struct KeyspaceRegistry: ~Copyable, Sendable {
         public var strongConverted: [KeyspaceID] { converted.filter(routes).map(\.id) }
 
         /// Those of the `strong` keyspaces under whose prefixes this node may have CRDT keys that no client must see.
-        public func hiding(on node: UInt8, strong: [KeyspaceID]) -> [KeyspaceDefinition] {
-            converted.filter { !$0.isFinished(by: node) && strong.contains($0.id) }.compactMap(\.definition)
+        /// The node's own cleanup is not enough: until another member has finished, its keys may still be on their way.
+        public func hiding(members: [UInt8], strong: [KeyspaceID]) -> [KeyspaceDefinition] {
+            converted.filter { strong.contains($0.id) && !members.allSatisfy($0.isFinished) }.compactMap(\.definition)
         }
 
         fileprivate func routes(_ entry: KeyspaceCatalog.Entry) -> Bool {
