@@ -50,7 +50,7 @@ public struct BackupWriter {
         if var last, let previous, directory.hasHistory(since: previous.keyspaceSnapshots) {
             last.endedKeyspaces = previous.endedKeyspaces
             var earlier = scope.extended(backTo: last)
-            earlier.heldKeyspaces = directory.listedKeyspaces.map(\.description)
+            earlier.heldKeyspaces = directory.heldKeyspaces.map(\.description)
             earlier.uncertaintyMilliseconds = max(scope.uncertaintyMilliseconds, last.uncertaintyMilliseconds)
             self.index.scopes = [(end, earlier)]
         }
@@ -123,7 +123,7 @@ public struct BackupWriter {
         directory = shipment.directory
         var scope = shipment.scope.extended(backTo: exchange(&observed, with: shipment.scope))
         let shortened = directory.shortenedKeyspaces.map(\.description)
-        scope.heldKeyspaces = directory.listedKeyspaces.map(\.description).filter { !shortened.contains($0) }
+        scope.heldKeyspaces = directory.heldKeyspaces.map(\.description).filter { !shortened.contains($0) }
         scope.allKeyspaces += scope.endedKeyspaces.filter(shortened.contains)
         if index.shipmentCount == 0 || index.scopes.last?.scope != scope {
             index.scopes.append((index.untilUnixMilliseconds, scope))

@@ -171,6 +171,28 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("No time is offered at which only empty logs of a keyspace are backed up") func emptyLogs() {
+        func isSegment(_ path: String) -> Bool { path.hasPrefix("/data/strong/") && path.contains("/log/0") }
+        simulate(three) { cluster in
+            cluster.scheduleBackups()
+            let paths = cluster.nodes.flatMap(cluster.paths)
+            for path in paths { path.delayMicroseconds = 10_000 }
+            cluster.ask(cluster[1], "A2.KEYSPACE CREATE s PREFIX s:")
+            // A voter's log begins with a promise, and the cut keeps the first election from ending.
+            while !cluster.nodes.flatMap(\.machine.disk.paths).contains(where: isSegment) {
+                cluster.pass(milliseconds: 1)
+            }
+            var time: Int64 = 0
+            cluster.cutting(paths) {
+                cluster.pass(milliseconds: 1500)
+                time = cluster.moment()
+                cluster.pass(milliseconds: 2500)
+            }
+            cluster.awaitBackup()
+            cluster.expectTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
+        }
+    }
+
     @Test("The times around a conversion can be restored, also if a member dies before its cleanup") func conversion() {
         simulate(three) { cluster in
             cluster.ask(cluster[1], "MSET v:k 1 v:gone 1")

@@ -25,6 +25,8 @@ public struct LiveDirectory {
         /// For a strong keyspace: the numbers of the snapshots from which its history can start, the oldest first.
         var snapshotNumbers: [UInt64] = []
         var checkpoint: [UInt8] = []
+        /// For a strong keyspace: neither a snapshot nor an entry has been listed, as before the first election.
+        var isEmpty = false
     }
 
     private let root: String
@@ -35,7 +37,7 @@ public struct LiveDirectory {
     private let isForBackup: Bool
     private var reachesBack = false
     /// The keyspaces that the last listing has covered.
-    public private(set) var listedKeyspaces: [KeyspaceID] = []
+    private var listedKeyspaces: [KeyspaceID] = []
     /// The keyspaces that are new in the last listing, and whose history no longer reaches back to their beginning.
     public private(set) var shortenedKeyspaces: [KeyspaceID] = []
     /// The removed keyspaces that had a retired folder at the last listing. Later listings need nothing from those
@@ -58,6 +60,9 @@ public struct LiveDirectory {
         self.sinceUnixMilliseconds = max(sinceUnixMilliseconds, 1)
         self.isForBackup = isForBackup
     }
+
+    /// The keyspaces of the last listing from whose files a state can be replayed.
+    public var heldKeyspaces: [KeyspaceID] { listedKeyspaces.filter { cursors[Self.folder($0)]?.isEmpty == false } }
 
     /// By keyspace, the number of its current snapshot.
     public var keyspaceSnapshots: [String: UInt64] {
@@ -219,6 +224,7 @@ public struct LiveDirectory {
             if cursor.snapshots.insert(path).inserted { files.append(File(path: path, range: 0..<snapshot.fileBytes)) }
         }
         cursor.snapshotNumbers = checkpoints.map { $0.snapshot?.number ?? 0 }.sorted()
+        cursor.isEmpty = before?.isEmpty != false && cursor.snapshots.isEmpty
         cursors[folder] = cursor
         files += try listLog(in: folder)
         if try mirrored(current.path).contents == current.contents { return files }
@@ -245,7 +251,7 @@ public struct LiveDirectory {
             let path = Self.segment(number, in: folder)
             let start = number == cursor.segment ? cursor.offset : 0
             cursor.segment = number
-            cursor.offset = try endOfBatches(in: path, from: start)
+            cursor.offset = try endOfBatches(in: path, from: start, isEmpty: &cursor.isEmpty)
             if cursor.offset > start { files.append(File(path: path, range: start..<cursor.offset)) }
         }
         cursors[folder] = cursor
@@ -253,8 +259,8 @@ public struct LiveDirectory {
     }
 
     /// The file offset after the last intact batch. A segment is preallocated, and its last batch may be half written,
-    /// so only the checksums show where it ends.
-    private func endOfBatches(in path: String, from start: Int) throws(StorageError) -> Int {
+    /// so only the checksums show where it ends. Clears `isEmpty` if it passes an entry of a strong keyspace.
+    private func endOfBatches(in path: String, from start: Int, isEmpty: inout Bool) throws(StorageError) -> Int {
         let crc = try header(of: path).crc
         var end = max(start, LogSegmentHeader.byteCount)
         var wanted = 1 << 16
@@ -263,6 +269,7 @@ public struct LiveDirectory {
             let next: LogBatchHeader? = try read(path, end..<end + wanted).withView { bytes in
                 while let batch = LogBatch(verifying: bytes.dropFirst(end - before), segment: 0, segmentCRC: crc) {
                     end += batch.fileBytes
+                    isEmpty = isEmpty && !batch.entries.contains { $0.kind == StrongFileItemKind.entry.rawValue }
                 }
                 return LogBatchHeader.decode(bytes.dropFirst(end - before), segmentCRC: crc)
             }
@@ -272,6 +279,8 @@ public struct LiveDirectory {
             guard let next, needed > wanted else { continue }
             guard try contentChecksum(ofBatchAt: end, next, in: path) == next.contentCRC else { return end }
             end += needed
+            // Only entries make a batch this large.
+            isEmpty = false
         }
     }
 
