@@ -40,6 +40,14 @@ public final class SimNetwork {
         return path
     }
 
+    /// Whether the first machine has an open connection with the other, apart from those that it has not accepted.
+    public func isConnected(_ one: Int, to other: Int) -> Bool {
+        sockets.contains { socket in
+            socket.local.machine == one && socket.remote.machine == other && socket.isOpen
+                && listeners[socket.local]?.unaccepted.contains { $0 === socket } != true
+        }
+    }
+
     /// Breaks connections between two machines, with the loss of the bytes on their way.
     public func resetConnections(between one: Int, and other: Int, percent: Int = 100) {
         for socket in sockets where socket.local.machine == one && socket.remote.machine == other {
@@ -129,6 +137,8 @@ final class SimSocket: Pollable {
         if isImmediate { state = .open }
         return other
     }
+
+    fileprivate var isOpen: Bool { state == .open && !hasInputEnded }
 
     var error: Int32 { if case .failed(let errno) = state { -errno } else { 0 } }
 

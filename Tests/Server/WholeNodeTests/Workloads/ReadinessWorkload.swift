@@ -115,7 +115,9 @@ final class ReadinessWorkload: ClientWorkload {
             $0.nodes.contains(node.id) && [.halfFailure, .slowness, .memoryLimit].contains($0.kind)
         }
         return cluster.members.filter { peer in
-            !isDeaf && peer !== node && (spells[peer.id]?.readyMilliseconds ?? .max) <= start
+            // A node at its limit of open files cannot replace a link that an earlier fault has closed.
+            if node.machine.lacksDescriptors, !cluster.network.isConnected(node.id, to: peer.id) { return false }
+            return !isDeaf && peer !== node && (spells[peer.id]?.readyMilliseconds ?? .max) <= start
                 && !recent.contains { $0.nodes.contains(peer.id) || $0.links.contains(Link(node.id, peer.id)) }
         }
     }
