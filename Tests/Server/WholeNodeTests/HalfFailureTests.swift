@@ -215,6 +215,32 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A read of a distant keyspace ends by its deadline although the catalog keeps changing")
+    func changingCatalog() {
+        simulate(Layout(regions: [2])) { cluster in
+            cluster.ask(cluster[1], "A2.KEYSPACE CREATE s PREFIX s: VOTERS 1")
+            for line in ["FT.CREATE i PREFIX 1 s: SCHEMA n NUMERIC", "HSET s:k n 1"] { cluster.ask(cluster[1], line) }
+            let query = "FT.SEARCH i * LIMIT 0 0"
+            for path in cluster.paths(cluster[1], cluster[2]) { path.delayMicroseconds = 400_000 }
+            let creators = (0..<50).map { number in
+                cluster.concurrently {
+                    cluster.pass(milliseconds: number * 500)
+                    cluster.client(1).call("A2.KEYSPACE CREATE k\(number) PREFIX k\(number): VOTERS 1")
+                }
+            }
+            cluster.pass(milliseconds: 2000)
+            let reader = cluster.client(2)
+            let milliseconds = cluster.milliseconds {
+                let reply = reader.call(query).leaves
+                cluster.expect(reply == ["1"] || reply[0].hasPrefix("TRYAGAIN"), "the query gives \(reply)")
+            }
+            cluster.expect(milliseconds < Guarantees.remoteCommandMillisecondsMax, "it takes \(milliseconds) ms")
+            for join in creators { join() }
+            cluster.pass(milliseconds: 2000)
+            cluster.expect(reader.call(query).leaves == ["1"], "the query still fails")
+        }
+    }
+
     @Test("Busy keyspaces overlap their syncs") func sharedSyncs() {
         simulate(Layout(regions: [1])) { cluster in
             for number in 0..<12 { cluster.ask(cluster[1], "A2.KEYSPACE CREATE k\(number) PREFIX k\(number):") }

@@ -63,6 +63,8 @@ struct ClientConnection: ~Copyable {
     /// The generation of the node's strong keyspaces when the latest command was first routed. A later generation shows
     /// that a conversion may have moved keys meanwhile.
     var routedGeneration: UInt64 = 0
+    /// When the current command first had to ask the keyspaces again; 0 if it has not.
+    var askedAgainSinceMilliseconds: Int64 = 0
     /// Since when the pending output has exceeded the soft limit; 0 while it does not.
     var overSoftLimitSinceMilliseconds: Int64 = 0
     /// The time since which the socket has taken none of the pending output; 0 while the client is reading.

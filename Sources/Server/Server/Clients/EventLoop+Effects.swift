@@ -153,6 +153,7 @@ extension EventLoop {
             if exchange(&connection.pointee.routedGeneration, with: generation) != generation,
                 connection.session.pointee.strong.gathered != nil, command?.pointee.flags.mayWrite == false
             {
+                guard mayAskKeyspacesAgain(connection) else { return .reject(.keyspacesKeepChanging) }
                 probe("a read asks the keyspaces again after they have changed")
                 connection.session.pointee.strong.gathered = nil
             }
@@ -168,6 +169,15 @@ extension EventLoop {
         guard !connection.pointee.blocks.isEmpty, case .run = route, command?.pointee.flags.contains(.write) == true
         else { return route }
         return admitLargeWrite(bytes: arguments.totalBytes, connection, mayWait: !isRepeated) ?? route
+    }
+
+    /// Whether a read may repeat its requests to the keyspaces. The catalog can change during every round, so the
+    /// repeats get half of the command's deadline. The first and the last round share the other half.
+    private func mayAskKeyspacesAgain(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
+        if connection.pointee.askedAgainSinceMilliseconds == 0 {
+            connection.pointee.askedAgainSinceMilliseconds = steadyMilliseconds
+        }
+        return steadyMilliseconds - connection.pointee.askedAgainSinceMilliseconds < node.remoteReplyMillisecondsMax / 2
     }
 
     /// Returns nil if the write may run, else a wait or a rejection. Waiting is worthwhile, because other large
@@ -310,4 +320,9 @@ extension EventLoop {
         }
         resume(connection)
     }
+}
+
+extension CommandError {
+    fileprivate static let keyspacesKeepChanging = CommandError.fixed(
+        "TRYAGAIN The strong keyspaces kept changing while the command was reading their keys")
 }

@@ -81,6 +81,7 @@ extension EventLoop {
                 command, arguments, for: .keyspace(keyspace), from: connection.caller, executor: &executor)
         }
         session.pointee.strong.gathered = nil
+        connection.pointee.askedAgainSinceMilliseconds = 0
         return effect
     }
 
