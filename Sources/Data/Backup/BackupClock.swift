@@ -17,8 +17,16 @@ public struct BackupClock {
     private static let agreementMilliseconds: Int64 = 500
     /// How long a jump must last to count as a correction, with and without a second clock that confirms it.
     private static let probationMilliseconds: (confirmed: Int64, alone: Int64) = (5000, 600_000)
+    /// A first reading is refused only for a difference this large, at which the nodes already stop each other's writes.
+    private static let disputeMilliseconds: Int64 = 60_000
 
     public init() {}
+
+    /// Whether no time has been chosen yet, and these clocks are too divided to choose one.
+    public func isUndecided(among clocks: [Int64]) -> Bool {
+        lead == nil
+            && !clocks.contains { one in 2 * clocks.count { abs($0 - one) <= Self.disputeMilliseconds } > clocks.count }
+    }
 
     public func time(atMonotonic milliseconds: Int64) -> Int64 { milliseconds + (lead ?? 0) }
 

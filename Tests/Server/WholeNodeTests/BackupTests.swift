@@ -292,6 +292,26 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A node that starts with a wrong clock beside one peer waits for a third before it dates a backup")
+    func tiedClocks() {
+        simulate(three) { cluster in
+            cluster.expectedErrors.append("clock")
+            let start = cluster.unixMilliseconds
+            cluster.scheduleBackups()
+            cluster.crash([cluster[3]], losesPower: false) {
+                cluster.stop(cluster[2])
+                cluster[2].machine.wallOffsetMilliseconds -= 3_600_000
+                cluster.start(cluster[2])
+                cluster.pass(milliseconds: 12_000)
+            }
+            cluster.pass(milliseconds: 5000)
+            cluster[2].machine.wallOffsetMilliseconds += 3_600_000
+            cluster.awaitBackup()
+            let first = cluster.restorablePeriods(in: cluster.store.copy()).first?.lowerBound ?? 0
+            cluster.expect(first >= start, "a time \(start - first) ms before the first backup is offered")
+        }
+    }
+
     @Test("Each log is cut by its own clock, and the restore says that the clocks differed") func slowClock() {
         simulate(three) { cluster in
             cluster[3].machine.wallOffsetMilliseconds = -5000

@@ -150,6 +150,11 @@ final class BackupThread {
         let now = SystemClock.monotonicMilliseconds
         records.backup.withLock { $0.sinceMilliseconds = $0.sinceMilliseconds ?? now }
         guard log != nil else { throw BackupFailure.refused("a node with --ephemeral has no files to back up") }
+        // A misdated backup would claim times that it does not have. Of two members, no third can ever decide.
+        if clock.isUndecided(among: [SystemClock.wallMilliseconds - now] + peerClocks), node.memberNodes.count > 2 {
+            throw BackupFailure.refused(
+                "the clocks of the reachable members disagree by over a minute: correct them, or start another member")
+        }
         let upkeep =
             try opened?.upkeep
             ?? BackupUpkeep(node, store: destination.location.open(), clusterID: destination.clusterID)
@@ -214,12 +219,11 @@ final class BackupThread {
 
     private func milliseconds(_ option: Option) -> Int64 { Int64(node.settings.integer(option)) * 1000 }
 
+    private var peerClocks: [Int64] { peers.filter(\.isPresent).compactMap(\.clockLeadMilliseconds) }
+
     private func readClock() -> Int64 {
         let now = SystemClock.monotonicMilliseconds
-        clock.follow(
-            own: SystemClock.wallMilliseconds - now,
-            peers: peers.filter(\.isPresent).compactMap(\.clockLeadMilliseconds),
-            nowMilliseconds: now)
+        clock.follow(own: SystemClock.wallMilliseconds - now, peers: peerClocks, nowMilliseconds: now)
         return clock.time(atMonotonic: now)
     }
 
