@@ -71,6 +71,15 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         #expect(story.guarantees.excuse(forFailureOf: Story.call(.spread, after: 61_000)) == nil)
     }
 
+    @Test("A reader behind a slow link may briefly miss the writes of its other peers") func heldFrames() {
+        let guarantees = Story(copies: nil).with(.slowness, links: [Link(1, 3)]).guarantees
+        let write = Story.call(.local, at: 2, after: 30_000)
+        #expect(guarantees.excuse(forMissing: write, in: Story.call(.local, after: 32_001)) == .recentWrite)
+        #expect(guarantees.excuse(forMissing: write, in: Story.call(.local, after: 32_002)) == nil)
+        let other = Story(copies: nil).with(.slowness, links: [Link(1, 4)]).guarantees
+        #expect(other.excuse(forMissing: write, in: Story.call(.local, after: 31_000)) == nil)
+    }
+
     private static func ofFailure(_ excuse: Excuse) -> Verdicts? {
         func judge(_ story: Story, _ inside: Request, _ outside: Request...) -> Verdicts {
             (story.guarantees.excuse(forFailureOf: inside), outside.map(story.guarantees.excuse(forFailureOf:)))

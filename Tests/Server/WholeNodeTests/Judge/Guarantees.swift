@@ -233,7 +233,12 @@ struct Guarantees {
         let isDisturbed = recent.contains {
             $0.involves(used) || read.time.lowerBound - $0.startMilliseconds <= Self.takeoverMilliseconds
         }
-        return isDisturbed ? .recentWrite : nil
+        // A frame waits for the writes below its cut. A reader that lacks some, because one of its links is disturbed,
+        // first has to fetch them from the frame's author.
+        let waitsForCut =
+            read.time.lowerBound - write.time.upperBound <= Self.replyMillisecondsMax
+            && recent.contains { $0.links.contains { $0.ends.contains(read.node) } }
+        return isDisturbed || waitsForCut ? .recentWrite : nil
     }
 
     /// The excuse, if any, for two workers getting the same job.
