@@ -110,6 +110,18 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
             return judge(
                 Story().with(.cutLinks, links: [Link(3, 1)]), Story.call(.spread, after: 66_000),
                 Story.call(.spread, after: 66_001), Story.call(.spread, after: 59_999))
+        case .unnoticedFailure:
+            func story(fsync: String, crashAfter milliseconds: Int64) -> Story {
+                var story = Story(copies: nil, fsync: fsync).with(.outage, [1]).with(.crash, [2], seconds: 10)
+                story.guarantees.disturbances[1].startMilliseconds += milliseconds
+                return story
+            }
+            let call = Story.call(.quorum, after: 50_000)
+            let outside = [story(fsync: "everysec", crashAfter: 6001), story(fsync: "always", crashAfter: 6000)]
+            return (
+                story(fsync: "everysec", crashAfter: 6000).guarantees.excuse(forFailureOf: call),
+                outside.map { $0.guarantees.excuse(forFailureOf: call) }
+            )
         case .secondLostCopy:
             var story = Story(copies: nil).with(.crash, [2])
             story.guarantees.placements[0].lostNodes = [1]

@@ -5,7 +5,8 @@
 enum Excuse: String, CaseIterable, Sendable {
     // Errors and delays.
     case failedNode, onlyCopyOrVote, takeover, halfFailure, brokenLink, returningLink, slowness, memoryLimit
-    case noCopy, noQuorum, secondLostCopy, recovery, eviction, undecidedSwitch, stuckMigration, everyMember
+    case noCopy, noQuorum, secondLostCopy, unnoticedFailure, recovery, eviction, undecidedSwitch, stuckMigration,
+        everyMember
     // Stale answers.
     case failedHolder, twoHomes, recentWrite
     // Losses.
@@ -29,6 +30,8 @@ enum Excuse: String, CaseIterable, Sendable {
         case .noCopy: "A running node serves a CRDT key if it has a copy or reaches one."
         case .noQuorum:
             "A quorum command needs a majority of the key's copies in the region, and a strong key needs a quorum of its voters."
+        case .unnoticedFailure:
+            "Unless `--fsync always` is set, a holder that crashes within six seconds of another's failure has no vote until a quorum answers it."
         case .secondLostCopy:
             "So do quorum commands if a second holder loses its disk, or a write to its log is torn, before a substitute has its vote."
         case .recovery: "When a failure ends, the commands that it has stopped work again within 15 seconds."

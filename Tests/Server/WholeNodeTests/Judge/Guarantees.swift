@@ -110,7 +110,21 @@ struct Guarantees {
                 && lacks(disturbances.filter { $0.impairment.contains(end) })
         }
         if hasLacked { return .recovery }
-        return service == .quorum && hasLostSecondCopy(request) ? .secondLostCopy : nil
+        guard service == .quorum else { return nil }
+        if lacks(impairing + crashes(beforeNoticing: impairing)) { return .unnoticedFailure }
+        return hasLostSecondCopy(request) ? .secondLostCopy : nil
+    }
+
+    /// The crashes that may have lost acknowledged writes, because the node had not yet noticed one of these failures
+    /// of another member and begun to sync first. Such a node regains its vote only from a quorum.
+    private func crashes(beforeNoticing faults: [Disturbance]) -> [Disturbance] {
+        disturbances.filter { crash in
+            crash.kind == .crash && layout.fsync != "always"
+                && faults.contains {
+                    !Set($0.nodes).isSubset(of: crash.nodes)
+                        && (0...Self.redialMilliseconds).contains(crash.startMilliseconds - $0.startMilliseconds)
+                }
+        }
     }
 
     /// The holders in all regions, if the client's node may be catching up after a network partition; otherwise none.
