@@ -241,6 +241,22 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A holder that crashes before it notices another's failure loses its vote", arguments: [1000, 9000])
+    func unnoticedFailure(delayMilliseconds: Int) {
+        simulate(Layout(fsync: "everysec", consistency: "quorum")) { cluster in
+            cluster.pass(milliseconds: 5000)
+            cluster[1].process?.setPaused(true)
+            cluster.pass(milliseconds: delayMilliseconds)
+            cluster[2].process?.kill()
+            cluster.start(cluster[2])
+            cluster.pass(milliseconds: 30_000)
+            cluster.expect("SET k 1", at: 3, gives: delayMilliseconds < 6000 ? "NOQUORUM" : "OK")
+            cluster[1].process?.setPaused(false)
+            cluster.pass(milliseconds: Int(Guarantees.recoveryMilliseconds))
+            cluster.expect("SET k 2", at: 3, gives: "OK")
+        }
+    }
+
     @Test("Busy keyspaces overlap their syncs") func sharedSyncs() {
         simulate(Layout(regions: [1])) { cluster in
             for number in 0..<12 { cluster.ask(cluster[1], "A2.KEYSPACE CREATE k\(number) PREFIX k\(number):") }
