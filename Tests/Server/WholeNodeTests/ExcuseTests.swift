@@ -80,6 +80,19 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         #expect(other.excuse(forMissing: write, in: Story.call(.local, after: 31_000)) == nil)
     }
 
+    /// Node 1 stops, and node 2 crashes a little later.
+    private static func ofEarlyCrash() -> Verdicts {
+        func verdict(fsync: String, afterMilliseconds milliseconds: Int64) -> Excuse? {
+            var story = Story(copies: nil, fsync: fsync).with(.outage, [1]).with(.crash, [2], seconds: 10)
+            story.guarantees.disturbances[1].startMilliseconds += milliseconds
+            return story.guarantees.excuse(forFailureOf: Story.call(.quorum, after: 50_000))
+        }
+        return (
+            verdict(fsync: "everysec", afterMilliseconds: 6000),
+            [verdict(fsync: "everysec", afterMilliseconds: 6001), verdict(fsync: "always", afterMilliseconds: 6000)]
+        )
+    }
+
     private static func ofFailure(_ excuse: Excuse) -> Verdicts? {
         func judge(_ story: Story, _ inside: Request, _ outside: Request...) -> Verdicts {
             (story.guarantees.excuse(forFailureOf: inside), outside.map(story.guarantees.excuse(forFailureOf:)))
@@ -110,18 +123,7 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
             return judge(
                 Story().with(.cutLinks, links: [Link(3, 1)]), Story.call(.spread, after: 66_000),
                 Story.call(.spread, after: 66_001), Story.call(.spread, after: 59_999))
-        case .unnoticedFailure:
-            func story(fsync: String, crashAfter milliseconds: Int64) -> Story {
-                var story = Story(copies: nil, fsync: fsync).with(.outage, [1]).with(.crash, [2], seconds: 10)
-                story.guarantees.disturbances[1].startMilliseconds += milliseconds
-                return story
-            }
-            let call = Story.call(.quorum, after: 50_000)
-            let outside = [story(fsync: "everysec", crashAfter: 6001), story(fsync: "always", crashAfter: 6000)]
-            return (
-                story(fsync: "everysec", crashAfter: 6000).guarantees.excuse(forFailureOf: call),
-                outside.map { $0.guarantees.excuse(forFailureOf: call) }
-            )
+        case .unnoticedFailure: return ofEarlyCrash()
         case .secondLostCopy:
             var story = Story(copies: nil).with(.crash, [2])
             story.guarantees.placements[0].lostNodes = [1]
