@@ -121,7 +121,7 @@ struct Guarantees {
         disturbances.filter { crash in
             crash.kind == .crash && layout.fsync != "always"
                 && faults.contains {
-                    !Set($0.nodes).isSubset(of: crash.nodes)
+                    [.crash, .outage, .halfFailure].contains($0.kind) && !Set($0.nodes).isSubset(of: crash.nodes)
                         && (0...Self.redialMilliseconds).contains(crash.startMilliseconds - $0.startMilliseconds)
                 }
         }
