@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <malloc.h>
+#include <stdint.h>
 
 static _Thread_local __attribute__((tls_model("initial-exec"))) struct a2_account *current;
 
@@ -26,14 +27,46 @@ extern void *__libc_realloc(void *, size_t);
 extern void *__libc_memalign(size_t, size_t);
 extern void __libc_free(void *);
 
-static void *charged(void *block) {
-    if (current && block) a2_account_add(current, (long)malloc_usable_size(block));
-    return block;
+// The usable size of glibc's blocks depends on the state of the heap. Swift takes the capacity of an array from it, so
+// a node's memory, and with it the moment of an eviction, would differ between two runs of one seed. Each block
+// therefore follows a header with a size that depends only on the request.
+struct header {
+    size_t usable_bytes;
+    // From the start of glibc's block.
+    size_t offset_bytes;
+};
+
+static struct header *header_of(void *block) { return (struct header *)block - 1; }
+
+// The size that glibc usually gives a request. An impossible request stays impossible.
+static size_t rounded(size_t bytes) {
+    if (bytes > PTRDIFF_MAX) return PTRDIFF_MAX;
+    return bytes <= 24 ? 24 : ((bytes + 7) & ~(size_t)15) + 8;
 }
 
-void *malloc(size_t bytes) { return charged(__libc_malloc(bytes)); }
-void *calloc(size_t count, size_t bytes) { return charged(__libc_calloc(count, bytes)); }
-void *memalign(size_t alignment, size_t bytes) { return charged(__libc_memalign(alignment, bytes)); }
+static void *charged(char *start, size_t offset_bytes, size_t usable_bytes) {
+    if (!start) return NULL;
+    *header_of(start + offset_bytes) = (struct header){usable_bytes, offset_bytes};
+    if (current) a2_account_add(current, (long)usable_bytes);
+    return start + offset_bytes;
+}
+
+size_t malloc_usable_size(void *block) { return block ? header_of(block)->usable_bytes : 0; }
+
+void *malloc(size_t bytes) {
+    return charged(__libc_malloc(sizeof(struct header) + rounded(bytes)), sizeof(struct header), rounded(bytes));
+}
+
+void *calloc(size_t count, size_t bytes) {
+    if (__builtin_mul_overflow(count, bytes, &bytes)) bytes = SIZE_MAX;
+    return charged(__libc_calloc(1, sizeof(struct header) + rounded(bytes)), sizeof(struct header), rounded(bytes));
+}
+
+void *memalign(size_t alignment, size_t bytes) {
+    if (alignment <= sizeof(struct header)) return malloc(bytes);
+    return charged(__libc_memalign(alignment, alignment + rounded(bytes)), alignment, rounded(bytes));
+}
+
 void *aligned_alloc(size_t alignment, size_t bytes) { return memalign(alignment, bytes); }
 
 int posix_memalign(void **block, size_t alignment, size_t bytes) {
@@ -42,13 +75,17 @@ int posix_memalign(void **block, size_t alignment, size_t bytes) {
 }
 
 void *realloc(void *block, size_t bytes) {
-    if (current && block) a2_account_add(current, -(long)malloc_usable_size(block));
-    return charged(__libc_realloc(block, bytes));
+    if (!block) return malloc(bytes);
+    struct header former = *header_of(block);
+    char *start = __libc_realloc((char *)block - former.offset_bytes, former.offset_bytes + rounded(bytes));
+    if (current && start) a2_account_add(current, -(long)former.usable_bytes);
+    return charged(start, former.offset_bytes, rounded(bytes));
 }
 
 void free(void *block) {
-    if (current && block) a2_account_add(current, -(long)malloc_usable_size(block));
-    __libc_free(block);
+    if (!block) return;
+    if (current) a2_account_add(current, -(long)header_of(block)->usable_bytes);
+    __libc_free((char *)block - header_of(block)->offset_bytes);
 }
 
 #endif
