@@ -241,17 +241,26 @@ extension SimulatedCluster {
         }
     }
 
-    @Test("A holder that crashes before it notices another's failure loses its vote", arguments: [1000, 9000])
-    func unnoticedFailure(delayMilliseconds: Int) {
+    @Test(
+        "A holder that crashes before it notices another's absence loses its vote", arguments: [1000, 9000],
+        [false, true])
+    func unnoticedFailure(delayMilliseconds: Int, isCutOff: Bool) {
         simulate(Layout(fsync: "everysec", consistency: "quorum")) { cluster in
+            func crashSecondHolder() {
+                cluster.pass(milliseconds: delayMilliseconds)
+                cluster[2].process?.kill()
+                cluster.start(cluster[2])
+                cluster.pass(milliseconds: 30_000)
+                cluster.expect("SET k 1", at: 3, gives: delayMilliseconds < 6000 ? "NOQUORUM" : "OK")
+            }
             cluster.pass(milliseconds: 5000)
-            cluster[1].process?.setPaused(true)
-            cluster.pass(milliseconds: delayMilliseconds)
-            cluster[2].process?.kill()
-            cluster.start(cluster[2])
-            cluster.pass(milliseconds: 30_000)
-            cluster.expect("SET k 1", at: 3, gives: delayMilliseconds < 6000 ? "NOQUORUM" : "OK")
-            cluster[1].process?.setPaused(false)
+            if isCutOff {
+                cluster.isolate(cluster[1], meanwhile: crashSecondHolder)
+            } else {
+                cluster[1].process?.setPaused(true)
+                crashSecondHolder()
+                cluster[1].process?.setPaused(false)
+            }
             cluster.pass(milliseconds: Int(Guarantees.recoveryMilliseconds))
             cluster.expect("SET k 2", at: 3, gives: "OK")
         }

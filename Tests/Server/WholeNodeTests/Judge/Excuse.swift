@@ -31,7 +31,7 @@ enum Excuse: String, CaseIterable, Sendable {
         case .noQuorum:
             "A quorum command needs a majority of the key's copies in the region, and a strong key needs a quorum of its voters."
         case .unnoticedFailure:
-            "Unless `--fsync always` is set, a holder that crashes within six seconds of another's failure has no vote until a quorum answers it."
+            "Unless `--fsync always` is set, a holder that crashes within six seconds of losing contact with another has no vote until a quorum answers it."
         case .secondLostCopy:
             "So do quorum commands if a second holder loses its disk, or a write to its log is torn, before a substitute has its vote."
         case .recovery: "When a failure ends, the commands that it has stopped work again within 15 seconds."

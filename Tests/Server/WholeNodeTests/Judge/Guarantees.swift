@@ -111,7 +111,11 @@ struct Guarantees {
         }
         if hasLacked { return .recovery }
         guard service == .quorum else { return nil }
-        if lacks(impairing + crashes(beforeNoticing: impairing)) { return .unnoticedFailure }
+        let absences = impairing.filter { fault in
+            [.crash, .outage, .halfFailure].contains(fault.kind)
+                || fault.kind == .cutLinks && !places.allSatisfy { $0.bridges(fault) }
+        }
+        if lacks(impairing + crashes(beforeNoticing: absences)) { return .unnoticedFailure }
         return hasLostSecondCopy(request) ? .secondLostCopy : nil
     }
 
@@ -121,7 +125,7 @@ struct Guarantees {
         disturbances.filter { crash in
             crash.kind == .crash && layout.fsync != "always"
                 && faults.contains {
-                    [.crash, .outage, .halfFailure].contains($0.kind) && !Set($0.nodes).isSubset(of: crash.nodes)
+                    ($0.kind == .cutLinks || !Set($0.nodes).isSubset(of: crash.nodes))
                         && (0...Self.redialMilliseconds).contains(crash.startMilliseconds - $0.startMilliseconds)
                 }
         }
