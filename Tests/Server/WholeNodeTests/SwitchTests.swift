@@ -12,12 +12,14 @@ private final class MigrationStory {
     let redis: SimulatedRedis
     var allowsErrors = false
     private let cluster: SimulatedCluster
-    private let operatorClient: SimulatedClient
+    private var runner: SimulatedNode
+    private var operatorClient: SimulatedClient
     private var isCounting = true
     private var clients: [() -> Void] = []
 
     init(_ cluster: SimulatedCluster, hasKeyspace: Bool) {
         self.cluster = cluster
+        runner = cluster[1]
         operatorClient = cluster.client(1)
         redis = SimulatedRedis(cluster.network)
         cluster.ask(cluster[1], "A2.MIGRATION START \(redis.machine.host) 6379" + (hasKeyspace ? " STRONG 0:s:" : ""))
@@ -34,7 +36,7 @@ private final class MigrationStory {
         let client = cluster.client(node)
         var possible: ClosedRange<Int64> = 1...1
         var hasFailed = false
-        while isCounting || hasFailed {
+        while isCounting || hasFailed, cluster[node].isMember {
             let reply = client.call("INCR " + key)
             hasFailed = reply.isError
             if let value = reply.integer {
@@ -55,7 +57,7 @@ private final class MigrationStory {
 
     /// Starts the switch to a2, or the way back to Redis if the switch has been made.
     func begin() {
-        cluster.ask(cluster[1], isSwitched ? "A2.MIGRATION BACK \(redis.machine.host) 6379" : "A2.MIGRATION SWITCH")
+        cluster.ask(runner, isSwitched ? "A2.MIGRATION BACK \(redis.machine.host) 6379" : "A2.MIGRATION SWITCH")
     }
 
     /// Waits until the migration is in `phase`. Also returns once the switch has ended or been undone, because the
@@ -72,9 +74,9 @@ private final class MigrationStory {
     func settle() {
         cluster.wait {
             let status = status
-            guard !status.isError else { return "node 1 is down" }
+            guard !status.isError else { return "node \(runner.id) is down" }
             guard let phase = status["phase"]?.text else { return nil }
-            let isFollowing = cluster.info(cluster[1])["a2_source_shard0"]?.contains("state=following") == true
+            let isFollowing = cluster.info(runner)["a2_source_shard0"]?.contains("state=following") == true
             let isReady = phase == "forwarding" && status["busy"]?.integer == 0 && status["obstacle"]?.text == ""
             return isReady && isFollowing ? nil : "the move is at \(status.leaves)"
         }
@@ -92,6 +94,22 @@ private final class MigrationStory {
             settle()
             return isSwitched == wanted ? nil : "the switch has failed: \(status.leaves)"
         }
+    }
+
+    /// Loses the node that runs the move for good, and follows the advice of `a2 status` on another.
+    func replaceRunner() {
+        runner.process?.losePower()
+        runner.isMember = false
+        cluster.ask(cluster.members[0], "A2.EXPEL \(runner.id)")
+        cluster.awaitDeparture(of: runner)
+        runner = cluster.members[0]
+        operatorClient = cluster.client(runner.id)
+        if isSwitched { return }
+        cluster.wait {
+            let words = cluster.ask(runner, "A2.HEALTH").leaves
+            return words.contains { $0.contains("--force") } ? nil : "no finding names the cure: \(words)"
+        }
+        cluster.ask(runner, "A2.MIGRATION START \(redis.machine.host) 6379 STRONG 0:s: FORCE")
     }
 
     func stopClients() {
@@ -257,6 +275,48 @@ private let regions = Layout(regions: [1, 1, 1])
             }
             story.turn(toSwitched: true)
             story.end()
+        }
+    }
+
+    @Test(
+        "Another node ends the switch of a node that is lost in any phase",
+        arguments: ["preparing", "freezing", "closed", "switched", "returning", "draining", "drained", "returned"])
+    func lostRunner(phase: String) {
+        simulate(Layout(regions: [4])) { cluster in
+            let story = MigrationStory(cluster, hasKeyspace: true)
+            story.allowsErrors = true
+            story.turn(toSwitched: ["returning", "draining", "drained", "returned"].contains(phase))
+            story.begin()
+            story.awaitPhase(phase)
+            story.replaceRunner()
+            story.settle()
+            story.turn(toSwitched: true)
+            story.end()
+        }
+    }
+
+    @Test("The loss of the node that follows a Redis is reported, and the advice works") func lostFollower() {
+        simulate(Layout()) { cluster in
+            let redis = SimulatedRedis(cluster.network)
+            func follow(at node: SimulatedNode, _ option: String) {
+                cluster.ask(node, "REPLICAOF \(redis.machine.host) 6379" + option)
+                cluster.wait {
+                    let shard = cluster.info(node)["a2_source_shard0"] ?? ""
+                    return shard.contains("state=following") ? nil : "the node does not follow: \(shard)"
+                }
+            }
+            func awaitReport(ofLoss wanted: Bool) {
+                cluster.wait {
+                    let words = cluster.ask(cluster[3], "A2.HEALTH").leaves
+                    return words.contains("source-lost") == wanted ? nil : "the findings are \(words)"
+                }
+            }
+            follow(at: cluster[1], "")
+            cluster.expel(cluster[1], afterMilliseconds: 0)
+            awaitReport(ofLoss: true)
+            follow(at: cluster[2], " FORCE")
+            awaitReport(ofLoss: false)
+            redis.kill()
         }
     }
 

@@ -215,7 +215,12 @@ let resourceRules: [FindingRule] = [
         nextStep: "see: a2 help moving-from-redis"
     ) { facts in
         let source = facts.node.cluster.source.report
-        guard let address = source.order?.address else { return [] }
+        guard let order = source.order, case let address = order.address else { return [] }
+        if source.migration == nil, facts.hasDeparted(order.node) {
+            let evidence =
+                "\(facts.name(of: order.node)) followed \(address) and is no longer a member, so the data is stale"
+            return [Observation(evidence: evidence, nextStep: "send REPLICAOF with FORCE to another node")]
+        }
         if source.migration?.phase.stance == .forwards, !source.progress.linkError.isEmpty {
             return [Observation(evidence: "it has NO LINK to \(address) for its clients: \(source.progress.linkError)")]
         }
@@ -234,7 +239,7 @@ let resourceRules: [FindingRule] = [
         nextStep: "a2 migrate ends the move"
     ) { facts in
         let source = facts.node.cluster.source.report
-        guard let order = source.order, source.migration == nil else { return [] }
+        guard let order = source.order, source.migration == nil, !facts.hasDeparted(order.node) else { return [] }
         return [
             Observation(evidence: "writes are rejected while \(facts.name(of: order.node)) follows \(order.address)")
         ]
@@ -257,6 +262,14 @@ let resourceRules: [FindingRule] = [
         let source = facts.node.cluster.source.report
         guard let order = source.order, let migration = source.migration else { return [] }
         let name = facts.name(of: order.node)
+        if facts.hasDeparted(order.node) {
+            let effect = migration.phase.stance == .holds ? ", so commands FAIL" : ""
+            return [
+                Observation(
+                    evidence: "\(name) ran the move with \(order.address), and is no longer a member\(effect)",
+                    nextStep: "repeat a2 migrate with --force, and with --into another node")
+            ]
+        }
         let evidence =
             switch migration.phase.stance {
             case .forwards: "commands are forwarded to \(order.address) until \(name) switches"
@@ -309,6 +322,11 @@ extension HealthFacts {
         let historyBytes =
             Int(disk.logEnd - min(disk.logStart, disk.logEnd)) + max(disk.snapshotCount - 1, 0) * disk.snapshotBytes
         return disk.diskSpace.map { $0.freeBytes &+ historyBytes }
+    }
+
+    fileprivate func hasDeparted(_ id: UInt8) -> Bool {
+        id != node.id && cluster.peers.contains { $0.node == id }
+            && !cluster.peers.contains { $0.node == id && $0.isPresent }
     }
 
     func name(of id: UInt8) -> String {

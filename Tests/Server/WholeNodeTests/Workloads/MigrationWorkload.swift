@@ -25,11 +25,33 @@ final class MigrationWorkload: ClientWorkload {
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
         let administrator = cluster.client(node.id)
-        func turn() {
+        func operate() {
             cluster.pass(milliseconds: cluster.random(below: 3000))
-            _ = self.turn(administrator)
+            guard node === cluster.members.first else { return }
+            _ = takeOverIfOrphaned(administrator) ?? turn(administrator)
         }
-        return [counter(at: node)] + (node.id == 1 ? [turn] : [])
+        return [counter(at: node), operate]
+    }
+
+    /// Takes the move over if the node that ran it has been removed, as `a2 migrate --force` does. Returns the error, or
+    /// nil if it succeeds or is not needed.
+    private func takeOverIfOrphaned(_ client: SimulatedClient) -> String? {
+        guard let runner = client.call("A2.MIGRATION STATUS")["node"]?.integer, !cluster[Int(runner)].isMember else {
+            return nil
+        }
+        let isListed = client.call("A2.PEERS").elements?.contains {
+            $0["id"]?.integer == runner && $0["membership"]?.text == "member"
+        }
+        guard isListed == false else { return "node \(runner) runs the move, and has not been removed yet" }
+        return cluster.switching(.migrated) { awaitEnd(of: start + " FORCE", client) }.errorText
+    }
+
+    private func awaitEnd(of line: String, _ client: SimulatedClient) -> ReplyValue {
+        let reply = client.call(line)
+        let end = cluster.nowMilliseconds + 20_000
+        while !reply.isError, status(client).isBusy, cluster.nowMilliseconds < end { cluster.pass(milliseconds: 100) }
+        cluster.note("\(line): \(reply.leaves)")
+        return reply
     }
 
     private func status(_ client: SimulatedClient) -> (isSwitched: Bool, isBusy: Bool) {
@@ -44,15 +66,7 @@ final class MigrationWorkload: ClientWorkload {
     private func turn(_ client: SimulatedClient) -> String? {
         let wasSwitched = status(client).isSwitched
         let line = wasSwitched ? "A2.MIGRATION BACK \(redis.machine.host) 6379 DATABASES 0:5" : "A2.MIGRATION SWITCH"
-        let reply = cluster.switching(.migrated) {
-            let reply = client.call(line)
-            let end = cluster.nowMilliseconds + 20_000
-            while !reply.isError, status(client).isBusy, cluster.nowMilliseconds < end {
-                cluster.pass(milliseconds: 100)
-            }
-            return reply
-        }
-        cluster.note("\(line): \(reply.leaves)")
+        let reply = cluster.switching(.migrated) { awaitEnd(of: line, client) }
         let outcome = status(client)
         return outcome.isSwitched != wasSwitched && !outcome.isBusy
             ? nil : "\(line) gives \(reply.leaves), and then \(client.call("A2.MIGRATION STATUS").leaves)"
@@ -88,12 +102,11 @@ final class MigrationWorkload: ClientWorkload {
     /// Checks that the way back succeeds if the data is switched, and then the switch itself. Skipped for a cache,
     /// which may have no room for the source's data.
     func finish() {
-        let node = cluster.members[0]
-        let client = cluster.client(node.id)
+        let client = cluster.client(cluster.members[0].id)
         guard cluster.layout.evictionPolicy == nil else { return }
-        // Another node takes the move over, as `a2 migrate --force` does when the node that ran it is gone.
-        if node.id != 1, !status(client).isSwitched { cluster.ask(node, start + " FORCE") }
-        repeat { cluster.awaitInQuietEnd { turn(client) } } while !status(client).isSwitched
+        repeat {
+            cluster.awaitInQuietEnd { takeOverIfOrphaned(client) ?? turn(client) }
+        } while !status(client).isSwitched
     }
 
     func audit() {
