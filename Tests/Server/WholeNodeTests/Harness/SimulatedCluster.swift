@@ -296,6 +296,9 @@ final class SimulatedCluster {
             if line.contains("again: writes are accepted") { node.returnMilliseconds = nowMilliseconds }
             expect(
                 !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
+            if line.contains("a clock was set"), guarantees.clockErrors.isEmpty, !expectedErrors.contains("clock") {
+                fail("every clock is right, but node \(node.id) logs \(line)")
+            }
             guard line.hasPrefix("<3>") else { return }
             // A line that is logged just after a pause may have been caused before it, so it is dated at the start of
             // the pause.
