@@ -64,7 +64,8 @@ def parts():
 
     def is_spread(node):
         placement = info(node, "placement")
-        return is_complete(first) and placement["a2_spread"] == "1" and placement["a2_moves"] == "0"
+        is_settled = placement["a2_plan_pending"] == placement["a2_moves"] == "0"
+        return is_complete(first) and placement["a2_spread"] == "1" and is_settled
 
     until(lambda: all(is_spread(node) for node in cluster.nodes))
     until(lambda: is_complete(second) and int(info(second)["a2_forwarded_requests"]) > 0)

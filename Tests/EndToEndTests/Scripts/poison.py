@@ -40,6 +40,8 @@ def under_load():
         Process.start(node)
         assert node.process.wait(30) == 5
         assert "cart" in node.log.splitlines()[-1] and POISON not in node.log + open(node.directory + "/crash").read()
+    # The first remedy repairs the key on all nodes, after which the other receiver would not crash again.
+    for node in receivers:
         node.flags += remedy(node)
         node.start()
     until(lambda: author.call("GET cart") == b"old")
