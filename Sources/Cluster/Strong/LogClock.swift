@@ -36,7 +36,9 @@ public struct PeerClocks: Sendable {
         latest = clocks.map(\.upperBound).sorted()
         if isEmpty { return }
         let steady = now.monotonicMilliseconds
-        let lead = medianUnixMilliseconds(at: now).lowerBound - steady
+        // A reading only rules out later times, so it takes the latest time that each clock may show. The earliest one
+        // is seconds behind after a pause. A new owner would start there, and then jump ahead and shorten the new TTLs.
+        let lead = clock(atPlace: latest.count / 2, among: latest, at: now) - steady
         if let last = readings.last, last.peerCount == clocks.count,
             steady - last.steadyMilliseconds < Self.readingMilliseconds
         {
@@ -61,8 +63,8 @@ public struct PeerClocks: Sendable {
         return clocks
     }
 
-    /// A time that the median has reached according to all recent readings. The latest one alone may combine a clock that
-    /// has just been corrected with one that has just gone wrong.
+    /// A time that the median has reached, and that no recent reading rules out. The latest one alone may combine a clock
+    /// that has just been corrected with one that has just gone wrong.
     func confirmedUnixMilliseconds(at now: Moment) -> Int64 {
         var time = medianUnixMilliseconds(at: now).lowerBound
         if isEmpty { return time }
@@ -75,14 +77,16 @@ public struct PeerClocks: Sendable {
 
     /// The bounds of the median of these clocks and this node's. Of an even number, they span the two in the middle.
     func medianUnixMilliseconds(at now: Moment) -> ClosedRange<Int64> {
-        func clock(atPlace place: Int, among others: [Int64]) -> Int64 {
-            var time = now.unixMilliseconds
-            if place > 0 { time = max(time, others[place - 1] + now.monotonicMilliseconds) }
-            if place < others.count { time = min(time, others[place] + now.monotonicMilliseconds) }
-            return Self.validMilliseconds.nearest(to: time)
-        }
-        return clock(
-            atPlace: earliest.count / 2, among: earliest)...clock(atPlace: (latest.count + 1) / 2, among: latest)
+        let lower = clock(atPlace: earliest.count / 2, among: earliest, at: now)
+        return lower...clock(atPlace: (latest.count + 1) / 2, among: latest, at: now)
+    }
+
+    /// The clock at this place in the order of `others` and this node's own.
+    private func clock(atPlace place: Int, among others: [Int64], at now: Moment) -> Int64 {
+        var time = now.unixMilliseconds
+        if place > 0 { time = max(time, others[place - 1] + now.monotonicMilliseconds) }
+        if place < others.count { time = min(time, others[place] + now.monotonicMilliseconds) }
+        return Self.validMilliseconds.nearest(to: time)
     }
 }
 

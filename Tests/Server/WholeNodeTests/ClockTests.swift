@@ -177,6 +177,28 @@ import Testing
         }
     }
 
+    @Test("Readings of clocks that a pause has delayed shorten no lock", arguments: [0, 2000])
+    func delayedReading(millisecondsAfterPause: Int) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            // The delay keeps the answer to a ping on its way when the pause begins.
+            cluster.delaying(cluster.paths(cluster[1]), microseconds: 550_000) {
+                cluster.pass(milliseconds: 3000)
+                cluster[1].process?.setPaused(true)
+                cluster.pass(milliseconds: 4000)
+                cluster[1].process?.setPaused(false)
+                cluster.pass(milliseconds: 600)
+            }
+            cluster.pass(milliseconds: millisecondsAfterPause)
+            let names = ["a", "b", "c"]
+            for name in names {
+                cluster.ask(cluster[1], "A2.KEYSPACE CREATE \(name) PREFIX \(name):")
+                cluster.ask(cluster[1], "SET \(name):lock me PX 10000")
+            }
+            cluster.pass(milliseconds: 8000)
+            for name in names { cluster.expect("GET \(name):lock", at: 1, gives: "me") }
+        }
+    }
+
     @Test("A write with the consistency reachable does not wait for a holder whose clock is far behind")
     func reachableBesideSlowClock() {
         simulate(Layout(consistency: "reachable")) { cluster in
