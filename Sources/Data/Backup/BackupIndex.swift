@@ -103,7 +103,7 @@ public struct BackupIndex: Sendable {
     var milestones: [(number: Int, untilUnixMilliseconds: Int64)] = []
     /// See `LiveDirectory.keyspaceSnapshots`.
     var keyspaceSnapshots: [String: UInt64] = [:]
-    /// The keyspaces that had ended at the last observation; see `BackupScope.endedKeyspaces`.
+    /// The keyspaces that had ended by `untilUnixMilliseconds`; see `BackupScope.endedKeyspaces`.
     var endedKeyspaces: [String] = []
     private var authenticated = (text: "", code: "")
 

@@ -11,6 +11,7 @@ public struct BackupWriter {
         let directory: LiveDirectory
         let times: ObjectTimes
         let scope: BackupScope
+        let endedKeyspaces: [String]
         let monotonicMilliseconds: Int64
     }
 
@@ -98,9 +99,11 @@ public struct BackupWriter {
     public mutating func resume() throws { if let unconfirmed { try send(unconfirmed) } }
 
     /// Uploads what the files have gained as the next shipment. The caller must ensure that they contain all writes
-    /// before `time`. `willSend` is called with the new `position` before the upload.
+    /// before `time`. `scope` is observed after that time, and `endedKeyspaces` before it. `willSend` is called with the
+    /// new `position` before the upload.
     public mutating func ship(
-        untilUnixMilliseconds time: Int64, scope: BackupScope, clock: BackupClock, willSend: (BackupPosition) -> Void
+        untilUnixMilliseconds time: Int64, scope: BackupScope, endedKeyspaces: [String], clock: BackupClock,
+        willSend: (BackupPosition) -> Void
     ) throws {
         invariant(unconfirmed == nil, "a shipment overtakes one that may still arrive")
         var advanced = directory
@@ -108,7 +111,8 @@ public struct BackupWriter {
         let now = SystemClock.monotonicMilliseconds
         let times = ObjectTimes(listed: clock.time(atMonotonic: now), until: max(time, index.untilUnixMilliseconds + 1))
         unconfirmed = Shipment(
-            files: files, directory: advanced, times: times, scope: scope, monotonicMilliseconds: now)
+            files: files, directory: advanced, times: times, scope: scope, endedKeyspaces: endedKeyspaces,
+            monotonicMilliseconds: now)
         willSend(position)
         try resume()
     }
@@ -122,6 +126,8 @@ public struct BackupWriter {
         unconfirmed = nil
         directory = shipment.directory
         var scope = shipment.scope.extended(backTo: exchange(&observed, with: shipment.scope))
+        // A keyspace that ended just before the observation still had keys at the start of the next period.
+        observed.endedKeyspaces = shipment.endedKeyspaces
         let shortened = directory.shortenedKeyspaces.map(\.description)
         scope.heldKeyspaces = directory.heldKeyspaces.map(\.description).filter { !shortened.contains($0) }
         scope.allKeyspaces += scope.endedKeyspaces.filter(shortened.contains)

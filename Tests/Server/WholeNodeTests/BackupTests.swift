@@ -151,6 +151,25 @@ extension SimulatedCluster {
         }
     }
 
+    @Test(
+        "The first time that is offered after the end of a lacking member's keyspace can be restored",
+        arguments: [0, 250, 500, 750])
+    func endDuringShipment(delayMilliseconds: Int) {
+        simulate(Layout(regions: [2], options: quick)) { cluster in
+            cluster.scheduleBackups()
+            cluster.store.trouble = (.away, 1)
+            cluster.expect("A2.KEYSPACE CREATE s PREFIX s: VOTERS 1", at: 1, gives: "OK")
+            cluster.ask(cluster[1], "SET s:k v")
+            cluster.pass(milliseconds: 3000 + delayMilliseconds)
+            cluster.ask(cluster[1], "A2.KEYSPACE DROP s")
+            cluster.pass(milliseconds: 8000)
+            let store = cluster.store.copy()
+            let periods = cluster.restorablePeriods(in: store)
+            guard periods.count == 2 else { return cluster.fail("the store offers \(periods)") }
+            cluster.restore("--until \(periods[1].lowerBound)", on: cluster.addSpareNode(mounting: store))
+        }
+    }
+
     @Test("No backup covers a past of which a young keyspace has dropped its history", arguments: [false, true])
     func youngKeyspace(restarts: Bool) {
         let options = quick + ["snapshot-keep=1", "snapshot-keep-hours=0", "snapshot-after-bytes=1gb"]

@@ -337,6 +337,7 @@ final class BackupThread {
         do {
             defer { writer = current }
             try current.resume()
+            let ended = endedKeyspaces
             let time = readClock()
             guard time > current.index.untilUnixMilliseconds - 1000 else {
                 throw BackupFailure.damaged("the clock has been set back")
@@ -351,7 +352,7 @@ final class BackupThread {
             let held = presentPartitions
             let scope = observeScope()
             claimWithheldPeriod(in: &current.index, scope: scope)
-            try current.ship(untilUnixMilliseconds: time, scope: scope, clock: clock) {
+            try current.ship(untilUnixMilliseconds: time, scope: scope, endedKeyspaces: ended, clock: clock) {
                 save(.sending(id: $0.id, shipmentCount: $0.shipmentCount))
             }
             partitions = (held, PartitionSet())
@@ -394,6 +395,10 @@ final class BackupThread {
         return holding.takingClients.union(holding.complete)
     }
 
+    private var endedKeyspaces: [String] {
+        node.cluster.keyspaces.contents.catalog.entries.filter { $0.isDropped || $0.isReturned }.map(\.id.description)
+    }
+
     private func observeScope() -> BackupScope {
         var scope = BackupScope()
         _ = readClock()
@@ -407,9 +412,8 @@ final class BackupThread {
         // too, so it would seem to have been held throughout.
         scope.partitions = presentPartitions.subtracting(partitions.interrupted)
         partitions.held.formUnion(scope.partitions)
-        let entries = node.cluster.keyspaces.contents.catalog.entries
-        scope.allKeyspaces = entries.filter(\.holdsKeys).map(\.id.description)
-        scope.endedKeyspaces = entries.filter { $0.isDropped || $0.isReturned }.map(\.id.description)
+        scope.allKeyspaces = node.cluster.keyspaces.contents.catalog.entries.filter(\.holdsKeys).map(\.id.description)
+        scope.endedKeyspaces = endedKeyspaces
         scope.members = node.memberNodes
         scope.silentMembers = scope.members.filter { id in
             id != node.id && !peers.contains { $0.node == id && $0.isPresent && $0.hasAnyLink }
