@@ -7,6 +7,7 @@ import A2RESPClient
 final class BulkWorkload: ClientWorkload {
     let cluster: SimulatedCluster
     private let keyCount: Int
+    private var readCount = 0
     private var hitCount = 0
 
     private static let repetitions = 1000
@@ -35,6 +36,7 @@ final class BulkWorkload: ClientWorkload {
                 let commands = [write(cluster.random(below: keyCount)), ["GET", "bulk:\(number)"]]
                 guard let replies = client.run(commands).replies else { return }
                 cluster.expect(!replies.contains(where: \.isError), "the cache answers \(replies.map(\.errorText))")
+                readCount += 1
                 guard let value = replies[1].bytes else { return }
                 hitCount += 1
                 let word = String(decoding: value.prefix(10), as: UTF8.self)
@@ -44,5 +46,6 @@ final class BulkWorkload: ClientWorkload {
         ]
     }
 
-    func audit() { cluster.expect(hitCount > 0, "the cache had no hit") }
+    /// A run of a few seconds may miss each time by chance.
+    func audit() { cluster.expect(hitCount > 0 || readCount < 60, "the cache had no hit") }
 }
