@@ -165,7 +165,11 @@ extension SimulatedCluster {
         let info = InfoText(client(node.id).call("INFO memory").text ?? "")
         let bytes = ["used_memory", "mem_clients_normal"].compactMap(info.integer).reduce(0, +)
         let limit = Self.memoryBytesMax + Int64(Self.accountCellBytesMax * accountCellCount)
-        expect(bytes < limit, "node \(node.id) uses \(bytes) bytes")
+        if bytes >= limit {
+            let lag = self.info(node)["a2_stable_ms"] ?? ""
+            let parts = client(node.id).call("MEMORY STATS").leaves.joined(separator: " ")
+            fail("node \(node.id) uses \(bytes) bytes, with a stability lag of \(lag) ms: \(parts)")
+        }
         let visits = node.process?.visitsInLongestTurn(ofThread: "a2-peers") ?? 0
         // Several regions are exempt: the links between them are compressed, so their bytes do not show how much work
         // they bring.
