@@ -38,6 +38,8 @@ final class ConversionWorkload: ClientWorkload {
         guard !isConverting, cluster.random(below: 8) == 0 else { return }
         isConverting = true
         _ = convert(client)
+        // A released keyspace stays in memory for ten seconds, so the conversions become rarer as the keys grow.
+        cluster.pass(milliseconds: nextNumber / 10)
         isConverting = false
     }
 
