@@ -67,6 +67,36 @@ import Testing
         expectEqualData(scenario)
     }
 
+    @Test("A joiner discards what it has loaded from an expelled node during its handshake with a member")
+    func loadedFromExpelled() {
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]]) { $0.nodes = 4 }
+        func pass(until condition: () -> Bool) {
+            for _ in 0..<5000 where !condition() { scenario.pass(1) }
+            #expect(condition())
+        }
+        scenario.pass(5000)
+        for other in [1, 2, 3] { scenario.part(0, other) }
+        scenario.breakConnections()
+        expelFirst(by: 1, scenario)
+        scenario.run(0, "SET unheard v")
+        scenario.pass(5000)
+        scenario.cluster.delays[3][1] = 20
+        scenario.cluster.start(3, seeds: [0, 1])
+        // The joiner's last message of the handshake is on its way when the partition moves.
+        pass { scenario.node(3).network.links.contains { $0.handshake.dialled != nil } }
+        for other in [1, 2] { scenario.part(3, other) }
+        scenario.join(3, 0)
+        pass { scenario.node(3).network.links.contains { $0.receiving.comparison.isPeerComplete == true } }
+        scenario.pass(200)
+        scenario.join(3, 1)
+        scenario.pass(1000)
+        scenario.join(3, 2)
+        scenario.pass(20_000)
+        #expect(scenario.node(3).takesWrites)
+        scenario.crash(0)
+        expectEqualData(scenario)
+    }
+
     @Test(
         "A member that has answered is asked again when the source of its later writes is lost",
         arguments: [false, true])
@@ -114,6 +144,7 @@ import Testing
             $0.durablePercent = 100
         }
         let cluster = scenario.cluster
+        if TestEnvironment.variable("A2_SIM_TRACE") != nil { cluster.trace = { print($0) } }
         cluster.delays = cluster.delays.map { $0.map { _ in [1, 20, 150][random.below(3)] } }
         for index in 0..<count { cluster.start(index, seeds: Array(0..<count)) }
         for index in 0..<count { scenario.runUntilTaken(index, "INCR started") }

@@ -317,6 +317,7 @@ extension PeerNetwork {
         if peer.protocolVersion < format.level.peerProtocol {
             return "the format level has risen during this handshake"
         }
+        if expelledSources.contains(peer.identity.incarnation) { return "node \(node) was expelled" }
         // The last message of a dead process may arrive after its successor has joined. A live process dials again.
         if members.hasRival(of: peer.identity, since: link.tableAtOpening), !faults.contains(.acceptsLateHandshake) {
             return "another process has joined as node \(node) during this handshake"

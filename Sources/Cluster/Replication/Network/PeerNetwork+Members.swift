@@ -95,11 +95,28 @@ extension PeerNetwork {
         for replica in entries.map(\.replica) where replica != self.replica {
             if let entry = members.current(replica), !entry.status.isGone { addTarget(entry.address) }
         }
+        if let source = expelledSource(since: before) {
+            expelledSources.append(source.incarnation)
+            return notify(.mustStartOver(reason: "it has loaded data from \(source.label), which was expelled"))
+        }
         noteDepartures(since: before, now)
         noteOwnEntry(now)
         statePlacement()
         broadcastMembers()
         notify(.membersChanged)
+    }
+
+    /// The expelled node from which this joiner may have loaded before its first contact with a member. The members
+    /// may have settled without that node's last writes. They refuse a joiner that names it as a companion, but a
+    /// handshake that began before the link with it does not name it.
+    private func expelledSource(since before: UInt64) -> MemberEntry? {
+        guard formation.isJoining else { return nil }
+        let hasMemberReported = downstreams.contains { link in
+            link.receiving.comparison.isPeerComplete == true
+                && link.peerReplica.flatMap(members.current)?.status.isGone == false
+        }
+        if hasMemberReported { return nil }
+        return members.departed(since: before).first { $0.status == .expelled && peer($0.replica) != nil }
     }
 
     /// Handles the members that have departed since version `before` of the member table.
