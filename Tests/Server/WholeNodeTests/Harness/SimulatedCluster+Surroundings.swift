@@ -125,6 +125,7 @@ extension SimulatedCluster {
                 disturbing(.outage, [node]) { lasting(milliseconds: milliseconds) }
             }
             machine.lacksDescriptors = false
+            node.descriptorsMilliseconds = nowMilliseconds
         }
     }
 

@@ -115,8 +115,10 @@ final class ReadinessWorkload: ClientWorkload {
             $0.nodes.contains(node.id) && [.halfFailure, .slowness, .memoryLimit].contains($0.kind)
         }
         return cluster.members.filter { peer in
-            // A node at its limit of open files cannot replace a link that an earlier fault has closed.
+            // A node at its limit of open files cannot replace a link that an earlier fault has closed, and it needs
+            // some time for that afterwards.
             if node.machine.lacksDescriptors, !cluster.network.isConnected(node.id, to: peer.id) { return false }
+            if node.descriptorsMilliseconds > cluster.nowMilliseconds - Self.adaptingMilliseconds { return false }
             return !isDeaf && peer !== node && (spells[peer.id]?.readyMilliseconds ?? .max) <= start
                 && !recent.contains { $0.nodes.contains(peer.id) || $0.links.contains(Link(node.id, peer.id)) }
         }
