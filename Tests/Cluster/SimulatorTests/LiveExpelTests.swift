@@ -97,6 +97,20 @@ import Testing
         expectEqualData(scenario)
     }
 
+    @Test("A joiner loads from a member that has the id of an expelled node") func reusedID() {
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]]) { $0.nodes = 4 }
+        scenario.pass(5000)
+        scenario.crash(0)
+        expelFirst(by: 1, scenario)
+        scenario.pass(5000)
+        scenario.cluster.start(0, seeds: [1, 2])
+        scenario.runUntilTaken(0, "SET key v")
+        for other in [1, 2] { scenario.part(3, other) }
+        scenario.cluster.start(3, seeds: [0])
+        scenario.pass(15_000)
+        #expect(scenario.run(3, "DBSIZE") == .integer(1))
+    }
+
     @Test(
         "A member that has answered is asked again when the source of its later writes is lost",
         arguments: [false, true])

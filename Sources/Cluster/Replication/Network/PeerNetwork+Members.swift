@@ -109,14 +109,18 @@ extension PeerNetwork {
     /// The expelled node from which this joiner may have loaded before its first contact with a member. The members
     /// may have settled without that node's last writes. They refuse a joiner that names it as a companion, but a
     /// handshake that began before the link with it does not name it.
-    private func expelledSource(since before: UInt64) -> MemberEntry? {
+    private func expelledSource(since before: UInt64) -> PeerIdentity? {
         guard formation.isJoining else { return nil }
         let hasMemberReported = downstreams.contains { link in
             link.receiving.comparison.isPeerComplete == true
                 && link.peerReplica.flatMap(members.current)?.status.isGone == false
         }
         if hasMemberReported { return nil }
-        return members.departed(since: before).first { $0.status == .expelled && peer($0.replica) != nil }
+        // A member may have the replica id of a node that was expelled earlier, so the directories are compared.
+        let expelled = members.departed(since: before).filter { $0.status == .expelled }
+        return peers.map(\.identity).first { peer in
+            expelled.contains { Incarnation.isOfOneDirectory($0.incarnation, peer.incarnation) }
+        }
     }
 
     /// Handles the members that have departed since version `before` of the member table.
