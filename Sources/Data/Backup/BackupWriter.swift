@@ -95,8 +95,17 @@ public struct BackupWriter {
         }
     #endif
 
-    /// Repeats an upload that has failed, if there is one.
-    public mutating func resume() throws { if let unconfirmed { try send(unconfirmed) } }
+    /// Repeats an upload that has failed, if there is one. That includes the first index, because readers take a second
+    /// shipment without an index for damage.
+    public mutating func resume() throws {
+        if let unconfirmed { return try send(unconfirmed) }
+        if index.shipmentCount > 0, !hasStoredIndex { try storeIndex() }
+    }
+
+    private mutating func storeIndex() throws {
+        try index.write(to: store, keys: keys)
+        hasStoredIndex = true
+    }
 
     /// Uploads what the files have gained as the next shipment. The caller must ensure that they contain all writes
     /// before `time`. `scope` is observed after that time, and `endedKeyspaces` before it. `willSend` is called with the
@@ -106,6 +115,7 @@ public struct BackupWriter {
         willSend: (BackupPosition) -> Void
     ) throws {
         invariant(unconfirmed == nil, "a shipment overtakes one that may still arrive")
+        invariant(index.shipmentCount == 0 || hasStoredIndex, "a second shipment precedes the index")
         var advanced = directory
         let files = try advanced.listChanges()
         let now = SystemClock.monotonicMilliseconds
@@ -145,7 +155,6 @@ public struct BackupWriter {
         let now = shipment.monotonicMilliseconds
         index.runningMilliseconds += now - (exchange(&lastShipmentMilliseconds, with: now) ?? now)
         // The index is written last, so that it never lists an object that the store has not received.
-        try index.write(to: store, keys: keys)
-        hasStoredIndex = true
+        try storeIndex()
     }
 }

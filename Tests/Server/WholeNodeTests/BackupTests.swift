@@ -404,6 +404,26 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A backup whose first index cannot be written does not look damaged") func unwrittenIndex() {
+        simulate(single) { cluster in
+            cluster.scheduleBackups()
+            cluster.onProbe = { _, name in
+                if name.hasSuffix("is stored, and its index is not"), name.hasPrefix("a shipment") {
+                    cluster.store.trouble = (.away, nil)
+                }
+            }
+            cluster.ask(cluster[1], "A2.RECORDS SET backup-request second")
+            for _ in 0..<150 {
+                cluster.pass(milliseconds: 100)
+                cluster.store.trouble = nil
+            }
+            cluster.onProbe = nil
+            let output = cluster.backup("list /store", on: cluster.addSpareNode(mounting: cluster.store.copy())).output
+            cluster.expect(!output.contains("is missing"), "a backup looks damaged: \(output)")
+            cluster.awaitBackup()
+        }
+    }
+
     @Test("A changed bit anywhere in an object is reported as damage") func changedBit() {
         simulate(single) { cluster in
             cluster.scheduleBackups()
