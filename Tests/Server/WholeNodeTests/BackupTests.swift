@@ -23,7 +23,7 @@ extension SimulatedCluster {
     }
 
     @discardableResult
-    fileprivate func expectRestore(_ flags: String = "", _ line: String, gives expected: String) -> JSONValue {
+    func expectRestore(_ flags: String = "", _ line: String, gives expected: String) -> JSONValue {
         let target = addSpareNode(mounting: store.copy())
         let report = restore(flags, on: target)
         expect(line, at: target.id, gives: expected)
@@ -31,16 +31,16 @@ extension SimulatedCluster {
         return report
     }
 
-    fileprivate func expectTool(_ line: String, succeeds: Bool = true, saying text: String) {
+    func expectBackupTool(_ line: String, succeeds: Bool = true, saying text: String) {
         let (isSuccess, output) = backup(line, on: self[1])
         expect(isSuccess == succeeds && output.contains(text), "a2 backup \(line) says \(output)")
     }
 
-    fileprivate func awaitFinding(_ code: String, at node: SimulatedNode, isPresent: Bool = true) {
+    func awaitFinding(_ code: String, at node: SimulatedNode, isPresent: Bool = true) {
         wait { ask(node, "A2.HEALTH").leaves.contains(code) == isPresent ? nil : "the finding \(code) is wrong" }
     }
 
-    fileprivate func objects(_ prefix: String) -> [String] {
+    func storedObjects(_ prefix: String) -> [String] {
         store.disk.paths.filter { $0.hasPrefix("/store/" + prefix) }
     }
 }
@@ -122,7 +122,7 @@ extension SimulatedCluster {
             cluster.store.trouble = nil
             cluster.awaitBackup()
             if isCrowded {
-                cluster.expectTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
+                cluster.expectBackupTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
             } else {
                 cluster.expectRestore("--until \(time)", "GET s:k", gives: "100")
             }
@@ -147,7 +147,7 @@ extension SimulatedCluster {
             if restarts { cluster.crash([cluster[2]], losesPower: false) }
             cluster.store.trouble = nil
             cluster.awaitBackup()
-            cluster.expectTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
+            cluster.expectBackupTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
         }
     }
 
@@ -186,7 +186,7 @@ extension SimulatedCluster {
             if restarts { cluster.crash([cluster[1]], losesPower: false) { cluster.store.trouble = nil } }
             cluster.store.trouble = nil
             cluster.awaitBackup()
-            cluster.expectTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
+            cluster.expectBackupTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
         }
     }
 
@@ -208,7 +208,7 @@ extension SimulatedCluster {
                 cluster.pass(milliseconds: 2500)
             }
             cluster.awaitBackup()
-            cluster.expectTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
+            cluster.expectBackupTool("verify /store --until \(time)", succeeds: false, saying: "in a gap")
         }
     }
 
@@ -274,7 +274,9 @@ extension SimulatedCluster {
             cluster.scheduleBackups()
             cluster.ask(cluster[1], "SET k before")
             let time = cluster.moment()
-            for _ in 0..<2 { cluster.expectTool("run --node \(cluster[1].machine.host):6379", saying: "complete") }
+            for _ in 0..<2 {
+                cluster.expectBackupTool("run --node \(cluster[1].machine.host):6379", saying: "complete")
+            }
             let machine = cluster.pick(cluster.members).machine
             for step in [milliseconds, -milliseconds] {
                 machine.wallOffsetMilliseconds += step
@@ -349,13 +351,13 @@ extension SimulatedCluster {
         simulate(single) { cluster in
             let run = "run --node \(cluster[1].machine.host):6379"
             cluster.scheduleBackups()
-            for _ in 0..<3 { cluster.expectTool(run, saying: "complete") }
+            for _ in 0..<3 { cluster.expectBackupTool(run, saying: "complete") }
             cluster.pass(milliseconds: 4000)
             cluster.store.trouble = (.full, nil)
-            cluster.expectTool(run, succeeds: false, saying: "No space")
-            cluster.expectTool("prune /store --keep 1s --dry-run", saying: "Would delete 3 backups")
-            let latest = cluster.objects("full/").max()?.split(separator: "/").last ?? ""
-            cluster.expectTool("prune /store --backup \(latest) --yes", succeeds: false, saying: "latest time")
+            cluster.expectBackupTool(run, succeeds: false, saying: "No space")
+            cluster.expectBackupTool("prune /store --keep 1s --dry-run", saying: "Would delete 3 backups")
+            let latest = cluster.storedObjects("full/").max()?.split(separator: "/").last ?? ""
+            cluster.expectBackupTool("prune /store --backup \(latest) --yes", succeeds: false, saying: "latest time")
             cluster.ask(cluster[1], "CONFIG SET backup-keep-seconds 1")
             cluster.awaitBackup()
         }
@@ -365,81 +367,12 @@ extension SimulatedCluster {
         simulate(single) { cluster in
             let run = "run --node \(cluster[1].machine.host):6379"
             cluster.scheduleBackups()
-            for _ in 0..<3 { cluster.expectTool(run, saying: "complete") }
+            for _ in 0..<3 { cluster.expectBackupTool(run, saying: "complete") }
             cluster.pass(milliseconds: 4000)
             cluster.store.keepsObjects = true
             cluster.ask(cluster[1], "CONFIG SET backup-keep-seconds 1")
-            cluster.expectTool(run, saying: "complete")
+            cluster.expectBackupTool(run, saying: "complete")
             cluster.wait { cluster[1].hasLogged("a step of the backup has failed") ? nil : "no deletion has failed" }
-        }
-    }
-
-    @Test("A node finds its damaged object, and a restore uses the other copies") func damage() {
-        simulate(three) { cluster in
-            cluster.scheduleBackups()
-            cluster.ask(cluster[2], "SET k kept")
-            cluster.awaitBackup()
-            let path = cluster.objects("log/").last { $0.hasSuffix("/2") && $0.contains("-2-") } ?? ""
-            cluster.store.put(cluster.store.disk.bytes(of: path)?.reversed(), at: path)
-            cluster.expectRestore("", "GET k", gives: "kept")
-            cluster.expectTool("verify /store", succeeds: false, saying: "is damaged, but can restore")
-            cluster.expectTool("run --node \(cluster[1].machine.host):6379", saying: "complete")
-            cluster.awaitFinding("backup-check", at: cluster[2])
-        }
-    }
-
-    @Test("A backup that is deleted while its node reads it is not reported as damaged") func deletedDuringCheck() {
-        simulate(single) { cluster in
-            cluster.scheduleBackups()
-            cluster.pass(milliseconds: 100_000)
-            let first = cluster.objects("")
-            cluster.store.trouble = (.slow, nil)
-            cluster.ask(cluster[1], "A2.RECORDS SET backup-request second")
-            cluster.wait { cluster[1].log.count { $0.contains("full backup sent") } == 2 ? nil : "no backup is sent" }
-            cluster.pass(milliseconds: 15_000)
-            for path in first { cluster.store.put(nil, at: path) }
-            cluster.store.trouble = nil
-            cluster.pass(milliseconds: 3000)
-            cluster.expect(!cluster[1].hasLogged("is damaged"), "the node reports damage")
-        }
-    }
-
-    @Test("A backup whose first index cannot be written does not look damaged") func unwrittenIndex() {
-        simulate(single) { cluster in
-            cluster.scheduleBackups()
-            cluster.onProbe = { _, name in
-                if name.hasSuffix("is stored, and its index is not"), name.hasPrefix("a shipment") {
-                    cluster.store.trouble = (.away, nil)
-                }
-            }
-            cluster.ask(cluster[1], "A2.RECORDS SET backup-request second")
-            for _ in 0..<150 {
-                cluster.pass(milliseconds: 100)
-                cluster.store.trouble = nil
-            }
-            cluster.onProbe = nil
-            let output = cluster.backup("list /store", on: cluster.addSpareNode(mounting: cluster.store.copy())).output
-            cluster.expect(!output.contains("is missing"), "a backup looks damaged: \(output)")
-            cluster.awaitBackup()
-        }
-    }
-
-    @Test("A changed bit anywhere in an object is reported as damage") func changedBit() {
-        simulate(single) { cluster in
-            cluster.scheduleBackups()
-            cluster.ask(cluster[1], "SET k v")
-            cluster.awaitBackup()
-            let path = cluster.objects("full/")[0]
-            let intact = cluster.store.disk.bytes(of: path) ?? []
-            let reader = cluster.addSpareNode(mounting: cluster.store.copy())
-            // The kind, the offset and the path of the first part come first.
-            for place in [4, 5, 14] + Array(stride(from: 30, to: intact.count, by: intact.count / 12)) {
-                var damaged = intact
-                damaged[place] ^= 1
-                reader.machine.store?.put(damaged, at: path)
-                let (isSuccess, output) = cluster.backup("restore /store -o /tmp/r.a2s", on: reader)
-                cluster.expect(!isSuccess && output.contains("is damaged"), "byte \(place): \(output)")
-            }
         }
     }
 
@@ -460,9 +393,9 @@ extension SimulatedCluster {
             joiner.options.append("peer=\(copy.machine.host):16379")
             cluster.start(joiner)
             cluster.pass(milliseconds: 10_000)
-            cluster.expect(cluster.objects("full/").count == 1, "the copy has sent a backup")
-            cluster.expectTool("run --node \(copy.machine.host):6379", saying: "complete")
-            cluster.expect(cluster.objects("full/").count == 3, "the copy has not sent its backups")
+            cluster.expect(cluster.storedObjects("full/").count == 1, "the copy has sent a backup")
+            cluster.expectBackupTool("run --node \(copy.machine.host):6379", saying: "complete")
+            cluster.expect(cluster.storedObjects("full/").count == 3, "the copy has not sent its backups")
         }
     }
 
@@ -476,16 +409,16 @@ extension SimulatedCluster {
                 try? copy.machine.disk.makeDirectory(folder, permissions: 0)
             }
             for path in disk.paths { copy.machine.disk.setBytes(disk.bytes(of: path), of: path) }
-            let original = cluster.objects("full/")
+            let original = cluster.storedObjects("full/")
             cluster.start(copy)
             cluster.ask(copy, "SET k copy")
             cluster.ask(cluster[1], "SET k original")
             cluster.awaitFinding("backup-fork", at: cluster[1])
             cluster.discard(copy)
-            cluster.expectTool("verify /store", succeeds: false, saying: "two machines")
-            let id = cluster.objects("full/").first { !original.contains($0) }?.split(separator: "/").last ?? ""
+            cluster.expectBackupTool("verify /store", succeeds: false, saying: "two machines")
+            let id = cluster.storedObjects("full/").first { !original.contains($0) }?.split(separator: "/").last ?? ""
             cluster.expectRestore("--without \(id)", "GET k", gives: "original")
-            cluster.expectTool("prune /store --backup \(id) --yes", saying: "Deleted 1 backups")
+            cluster.expectBackupTool("prune /store --backup \(id) --yes", saying: "Deleted 1 backups")
             cluster.awaitFinding("backup-fork", at: cluster[1], isPresent: false)
         }
     }
