@@ -93,6 +93,20 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         )
     }
 
+    private static func ofMissedSwitch() -> Verdicts {
+        var story = Story().with(.crash, [1])
+        story.guarantees.switches = [(.migrated, Story.start...Story.start + 1)]
+        func verdict(_ request: Request) -> Excuse? { story.guarantees.excuse(forFailureOf: request) }
+        func verdict(secondCrashMilliseconds: Int64) -> Excuse? {
+            var guarantees = story.with(.crash, [2], seconds: 200).guarantees
+            guarantees.disturbances[1].startMilliseconds += secondCrashMilliseconds
+            return guarantees.excuse(forFailureOf: Story.call(.migrated, at: 1, after: 100_000))
+        }
+        #expect(verdict(secondCrashMilliseconds: 66_000) == .stuckMigration)
+        let outside = [Story.call(.migrated, after: 75_002), Story.call(.local, after: 1)].map(verdict)
+        return (verdict(Story.call(.migrated, after: 75_000)), outside + [verdict(secondCrashMilliseconds: 66_001)])
+    }
+
     private static func ofFailure(_ excuse: Excuse) -> Verdicts? {
         func judge(_ story: Story, _ inside: Request, _ outside: Request...) -> Verdicts {
             (story.guarantees.excuse(forFailureOf: inside), outside.map(story.guarantees.excuse(forFailureOf:)))
@@ -143,12 +157,7 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
             var story = crash
             story.guarantees.switches = [(.converted, Story.start...Story.start + 1)]
             return judge(story, Story.call(.converted, after: 50_000), Story.call(.migrated, after: 50_000))
-        case .stuckMigration:
-            var story = crash
-            story.guarantees.switches = [(.migrated, Story.start...Story.start + 1)]
-            return judge(
-                story, Story.call(.migrated, after: 75_000), Story.call(.migrated, after: 75_002),
-                Story.call(.local, after: 1))
+        case .stuckMigration: return ofMissedSwitch()
         case .eviction:
             let cache = Story(evictionPolicy: "allkeys-lfu").guarantees
             return (

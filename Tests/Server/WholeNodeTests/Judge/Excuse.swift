@@ -37,7 +37,8 @@ enum Excuse: String, CaseIterable, Sendable {
         case .recovery: "When a failure ends, the commands that it has stopped work again within 15 seconds."
         case .eviction: "While eviction falls behind, writes can get OOM for up to five seconds."
         case .undecidedSwitch: "A node that cannot learn the decision refuses their commands."
-        case .stuckMigration: "If a member fails during a switch, commands can wait or fail until it has returned."
+        case .stuckMigration:
+            "If a member fails during a switch, commands can wait or fail until it has returned and reached the others."
         case .everyMember: "A command or a tool that changes the whole cluster can fail while any member is disturbed."
         case .failedHolder: "A client may then miss its own latest writes until the failed node returns."
         case .twoHomes: "Until then, and during a network partition, a key can have two homes."

@@ -84,7 +84,7 @@ struct Guarantees {
             switching.service == service && recent.contains { $0.impairment.overlaps(switching.period) }
         }
         if isUndecided { return service == .migrated ? .stuckMigration : .undecidedSwitch }
-        if service == .migrated { return nil }
+        if service == .migrated { return hasMissedSwitch(request.node, recent) ? .stuckMigration : nil }
         let places = placements(of: request, recent)
         let impairing = recent.filter { $0.impairment.contains(now) }
         let used = nodes(usedFor: service, by: request, places, impairing)
@@ -117,6 +117,16 @@ struct Guarantees {
         }
         if lacks(impairing + crashes(beforeNoticing: absences)) { return .unnoticedFailure }
         return hasLostSecondCopy(request) ? .secondLostCopy : nil
+    }
+
+    /// Whether the node failed during a switch from or to Redis, and one of these faults began before it could link
+    /// again and learn the outcome.
+    private func hasMissedSwitch(_ node: Int, _ faults: [Disturbance]) -> Bool {
+        disturbances.contains { absence in
+            let redialling = absence.startMilliseconds...absence.endMilliseconds + Self.redialMilliseconds
+            return absence.nodes.contains(node) && faults.contains { redialling ~= $0.startMilliseconds }
+                && switches.contains { $0.service == .migrated && $0.period.overlaps(absence.period) }
+        }
     }
 
     /// The crashes that may have lost acknowledged writes, because the node had not yet noticed one of these failures
