@@ -150,6 +150,19 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("Links that wait for a standby follow the ordinary link into a tunnel")
+    func standbyThenTunnel() {
+        // Each thread has links of its own, so that some are still waiting when the tunnel opens.
+        let layout = Layout(regions: [4], copies: 3, hasKeyspace: true, options: ["threads=3"], delayMicroseconds: 5000)
+        simulate(layout) { cluster in
+            for _ in 0..<4 {
+                cluster.pass(milliseconds: 6000 + cluster.random(below: 500))
+                cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
+                cluster.expectRecovery(at: [2]) { cluster.inject(.undialable, node: 2, milliseconds: 7000) }
+            }
+        }
+    }
+
     @Test("Two nodes behind NAT join, and reach each other through a third") func edgeNodes() {
         simulate(Layout(regions: [1], copies: 2, options: ["threads=2"])) { cluster in
             cluster.ask(cluster[1], "SET before 1")

@@ -290,7 +290,7 @@ extension PeerNetwork {
         }
         if let target = link.target {
             targets[target].peer = peer.identity
-            noteHelper(link.helper, of: peer.identity)
+            noteHelper(link.helper, of: peer.identity, now)
             if targets[target].refusesAsDuplicate { notify(.duplicateGone) }
             targets[target].finding = .nothingWrong
             targets[target].complaint = ""

@@ -100,6 +100,14 @@ extension PeerNetwork {
         standbys.requests.append((request, now.monotonicMilliseconds + settings.timing.handshakeMilliseconds))
     }
 
+    /// Gives up the requests that wait for a standby of `node`, so that they are dialled on another path. Call when the
+    /// ordinary link has taken such a path, because that member then opens no more standbys.
+    func abandonStandbys(of node: UInt8, _ now: Moment) {
+        let waiting = standbys.requests.filter { $0.request.helper == node }
+        standbys.requests.removeAll { $0.request.helper == node }
+        for (request, _) in waiting { abandon(request, now) }
+    }
+
     private func use(_ standby: PeerLink, for request: Tunnels.Request) {
         probe("a link uses a connection that its acceptor has opened")
         standby.standby = nil

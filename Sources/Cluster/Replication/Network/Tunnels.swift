@@ -156,10 +156,11 @@ extension PeerNetwork {
 
     /// Records the helper through which `peer` is reached (nil for a direct path), ends its outage, and logs any
     /// change. Call when a link to the peer is established.
-    func noteHelper(_ helper: UInt8?, of peer: PeerIdentity) {
+    func noteHelper(_ helper: UInt8?, of peer: PeerIdentity, _ now: Moment) {
         tunnels.outages[peer.replica] = nil
         guard exchange(&tunnels.helpers[peer.node], with: helper) != helper else { return }
         directLinks.notePolicyChange()
+        if helper != peer.node { abandonStandbys(of: peer.node, now) }
         guard let helper else { return log(.notice, "this node reaches \(peer.logName) directly again") }
         if helper == peer.node {
             return log(
