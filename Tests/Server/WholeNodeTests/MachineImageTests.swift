@@ -90,6 +90,34 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A restored node does not spend the tokens again that its original has spent since the copy") func quota() {
+        simulate(Layout(regions: [2])) { cluster in
+            func take(seconds: Int) -> Int {
+                (0..<2 * seconds).count { _ in
+                    cluster.pass(milliseconds: 500)
+                    return cluster.ask(cluster[2], "QUOTATAKE 1 q").elements?.first?.integer == 0
+                }
+            }
+            cluster.ask(cluster[1], "QUOTASET q 10 100")
+            cluster.expect(take(seconds: 10) == 10, "the node has not spent all tokens")
+            cluster.pass(milliseconds: 80_000)
+            let earlier = cluster[2].machine.disk.copyOfFiles(seed: 1)
+            cluster.expect(take(seconds: 25) == 10, "the node has not spent all tokens again")
+            cluster.stop(cluster[2])
+            cluster[2].machine.disk = earlier
+            // The node reads its own booking before the peer can send a newer one.
+            cluster.cutting(cluster.paths(cluster[1], cluster[2])) {
+                cluster.start(cluster[2])
+                cluster.pass(milliseconds: 3000)
+                cluster.ask(cluster[2], "QUOTAGET q")
+            }
+            cluster.awaitReady([cluster[2]])
+            // The copy has a booking of the first window, which ends before the second window does.
+            cluster.expect(take(seconds: 70) == 0, "tokens were spent twice in one window")
+            cluster.expect(take(seconds: 50) == 10, "the tokens have not returned")
+        }
+    }
+
     @Test("Counters are right after a node has started on an earlier state", arguments: [false, true])
     func counters(isInPlace: Bool) {
         simulate(Layout(regions: [1, 1, 1]), mutation: Faults.assumesOwnWrites, symptom: "counters") { cluster in

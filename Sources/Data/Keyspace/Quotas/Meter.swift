@@ -103,12 +103,18 @@ struct Meter {
         }
     }
 
+    /// Treats the tokens that are spent now as used no earlier than the monotonic time `steady`.
+    mutating func postpone(to steady: Int64) {
+        for index in runs.indices { runs[index].last = max(runs[index].last, steady) }
+        if case .bucket(let missing, let upTo, let lastUse) = kind {
+            kind = .bucket(missing: missing, refilledUpTo: upTo, lastUse: max(lastUse, steady))
+        }
+    }
+
     /// Call when this node has given tokens away. With the smaller share the bucket refills more slowly, so the period
     /// after which it counts as full starts again.
     mutating func noteTransfer(_ now: QuotaTime) {
-        if case .bucket(let missing, let upTo, let lastUse) = kind {
-            kind = .bucket(missing: missing, refilledUpTo: upTo, lastUse: max(lastUse, now.steady))
-        }
+        if case .bucket = kind { postpone(to: now.steady) }
     }
 
     /// The milliseconds until enough tokens are replenished that at most `wanted` remain spent; 0 if that is already

@@ -266,6 +266,9 @@ public struct QuotaHandle {
             account.spending.rested = rest
             let time = QuotaTime(steady: rest.steadyMilliseconds, wall: now.wall, stamp: now.stamp)
             account.spending.meter.spend(rule.tokens(inParts: share.parts) - spent, rule, time)
+            // A restored booking seems younger than it is, by the margin for wrong clocks. Its tokens may have been
+            // replenished and spent again, so they have to rest like the others.
+            account.spending.meter.postpone(to: time.steady)
         }
         return !rule.isBooked && (roster.unbookedRest?.millisecondsLeft(rule, now) ?? 0) > 0 ? .resting : nil
     }
