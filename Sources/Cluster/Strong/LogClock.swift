@@ -63,10 +63,15 @@ public struct PeerClocks: Sendable {
         return clocks
     }
 
-    /// A time that the median has reached, and that no recent reading rules out. The latest one alone may combine a clock
-    /// that has just been corrected with one that has just gone wrong.
+    /// The time of the median, as far as no recent reading rules it out. The latest one alone may combine a clock that
+    /// has just been corrected with one that has just gone wrong.
+    ///
+    /// A slow link leaves a wide range for each clock, in which this node's own clock decides. An owner that began at
+    /// the start of the range would jump ahead when the link recovers, and shorten the TTLs that it has set meanwhile.
     func confirmedUnixMilliseconds(at now: Moment) -> Int64 {
-        var time = medianUnixMilliseconds(at: now).lowerBound
+        var time = min(
+            max(now.unixMilliseconds, medianUnixMilliseconds(at: now).lowerBound),
+            clock(atPlace: latest.count / 2, among: latest, at: now))
         if isEmpty { return time }
         for reading in readings.reversed() where reading.peerCount + 1 >= quorum {
             time = min(time, now.monotonicMilliseconds + reading.leadMilliseconds)

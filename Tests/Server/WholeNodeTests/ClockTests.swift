@@ -199,6 +199,23 @@ import Testing
         }
     }
 
+    @Test("A delay that is present at an election shortens no lock", arguments: [false, true])
+    func delayedElection(hasNewLinks: Bool) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            let others = [cluster[2], cluster[3]]
+            var setMilliseconds: Int64 = 0
+            cluster.delaying(others.map { cluster.network.path(from: $0.id, to: 1) }, microseconds: 1_400_000) {
+                for other in others where hasNewLinks { cluster.network.resetConnections(between: other.id, and: 1) }
+                cluster.pass(milliseconds: 20_000)
+                cluster.ask(cluster[1], "A2.KEYSPACE CREATE a PREFIX a:")
+                setMilliseconds = cluster.nowMilliseconds
+                cluster.ask(cluster[1], "SET a:lock me PX 30000")
+            }
+            cluster.pass(milliseconds: Int(setMilliseconds + 29_500 - cluster.nowMilliseconds))
+            cluster.expect("GET a:lock", at: 1, gives: "me")
+        }
+    }
+
     @Test("A write with the consistency reachable does not wait for a holder whose clock is far behind")
     func reachableBesideSlowClock() {
         simulate(Layout(consistency: "reachable")) { cluster in

@@ -377,7 +377,11 @@ public final class ConsensusNode {
         case .addressed(let bytes): context.output.events.append(.received(bytes, from: link.end))
         case .ping(let sent): context.send(.pong(sentMilliseconds: sent, unixMilliseconds: unixMilliseconds), to: node)
         case .pong(let sent, let unix):
-            context.links[Int(node)]?.clockMilliseconds = unix - context.now...unix - min(sent, context.now)
+            // A slow answer gives a wide range. An earlier range within it is kept, because it says more.
+            let clock = unix - context.now...unix - min(sent, context.now)
+            if link.clockMilliseconds.map(clock.contains) != true {
+                context.links[Int(node)]?.clockMilliseconds = clock
+            }
             context.links[Int(node)]?.confirmedMilliseconds = min(sent, context.now)
             if link.clockMilliseconds == nil { context.announceClocks() }
             // A pause of either process must not count as distance: the estimate falls at once, and rises slowly.
