@@ -67,33 +67,59 @@ import Testing
         expectEqualData(scenario)
     }
 
-    @Test("A joiner discards what it has loaded from an expelled node during its handshake with a member")
-    func loadedFromExpelled() {
-        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]]) { $0.nodes = 4 }
-        func pass(until condition: () -> Bool) {
-            for _ in 0..<5000 where !condition() { scenario.pass(1) }
-            #expect(condition())
+    /// A cluster of three whose first node is cut off, was expelled, and has a write that the members have given up.
+    private func partedExpelledNode() -> DirectedScenario {
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]]) {
+            $0.nodes = 5
+            $0.durablePercent = 100
         }
         scenario.pass(5000)
-        for other in [1, 2, 3] { scenario.part(0, other) }
+        for other in 1...4 { scenario.part(0, other) }
         scenario.breakConnections()
         expelFirst(by: 1, scenario)
         scenario.run(0, "SET unheard v")
         scenario.pass(5000)
+        return scenario
+    }
+
+    @Test(
+        "A joiner that a member may have admitted loads nothing from an expelled node",
+        arguments: [300, 20_000], [false, true])
+    func loadedFromExpelled(partedMilliseconds: Int64, restarts: Bool) {
+        let scenario = partedExpelledNode()
         scenario.cluster.delays[3][1] = 20
         scenario.cluster.start(3, seeds: [0, 1])
         // The joiner's last message of the handshake is on its way when the partition moves.
-        pass { scenario.node(3).network.links.contains { $0.handshake.dialled != nil } }
+        func hasConsented() -> Bool { scenario.node(3).network.links.contains { $0.handshake.dialled != nil } }
+        for _ in 0..<5000 where !hasConsented() { scenario.pass(1) }
+        #expect(hasConsented())
+        scenario.pass(25)
         for other in [1, 2] { scenario.part(3, other) }
+        if restarts { scenario.restart(3, seeds: [0, 1]) }
         scenario.join(3, 0)
-        pass { scenario.node(3).network.links.contains { $0.receiving.comparison.isPeerComplete == true } }
-        scenario.pass(200)
-        scenario.join(3, 1)
-        scenario.pass(1000)
-        scenario.join(3, 2)
+        scenario.pass(partedMilliseconds)
+        for other in [1, 2] { scenario.join(3, other) }
         scenario.pass(20_000)
         #expect(scenario.node(3).takesWrites)
         scenario.crash(0)
+        expectEqualData(scenario)
+    }
+
+    @Test("A joiner does not introduce a node that only an expelled one has admitted", arguments: 0..<6)
+    func bridgedOutsider(phase: Int) {
+        let scenario = partedExpelledNode()
+        for other in [1, 2] { scenario.part(3, other) }
+        scenario.join(3, 0)
+        scenario.cluster.start(3, seeds: [0])
+        scenario.runUntilTaken(3, "PING")
+        scenario.pass(10_000)
+        scenario.cluster.delays[4][1] = [1, 3, 20][phase % 3]
+        scenario.cluster.delays[4][3] = [1, 5][phase / 3]
+        scenario.cluster.start(4, seeds: [1, 3])
+        scenario.pass(20_000)
+        #expect(scenario.node(4).takesWrites)
+        #expect(scenario.node(1).network.members.present.map(\.node) == [2, 3, 5])
+        for outsider in [0, 3] { scenario.crash(outsider) }
         expectEqualData(scenario)
     }
 

@@ -41,6 +41,9 @@ extension PeerNetwork {
         keepMembers()
         keepCluster()
         notify(.enteredCluster)
+        if let (cluster, entries) = briefing.take(), cluster == formation.clusterID {
+            merge(withoutRivals(entries), now)
+        }
         for index in targets.indices where !targets[index].isUnreachable {
             targets[index].finding = .nothingWrong
             targets[index].backoff.succeeded()

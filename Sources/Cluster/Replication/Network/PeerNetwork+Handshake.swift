@@ -120,7 +120,7 @@ extension PeerNetwork {
     }
 
     /// The cluster state that a handshake needs: the members, links, holding and resume points.
-    private var facts: HandshakeFacts {
+    var facts: HandshakeFacts {
         var facts = HandshakeFacts(table: members)
         facts.holders = nodeIDs.holders(members)
         facts.linksWithPeers = linksWithPeers
@@ -165,13 +165,12 @@ extension PeerNetwork {
         }
         if case .challenge(let challenge) = message { link.isPeerDurable = challenge.profile.isDurable }
         if case .runs(let statement) = message { return receive(statement, link, now) }
+        if case .firstMembers(let rows) = message { return formation.isJoining ? collect(rows, link) : close(link) }
         guard checkRuns(before: message, link, now) else { return }
         let dialled = link.handshake.dialled
         let hasProved = link.sealed != nil || dialled != nil
         switch link.handshake.receive(message, facts) {
-        case .send(let answer):
-            if case .hello(let hello) = message, hello.announcesRuns { sendRuns(to: hello.identity, on: link) }
-            link.send(answer)
+        case .send(let answer): send(answer, to: message, link, now)
         case .unrelated: introduce(link)
         case .introduced(let theirs): receive(theirs, link, now)
         case .established(let peer, let welcome): establish(link, peer: peer, welcome: welcome, now: now)
@@ -188,6 +187,29 @@ extension PeerNetwork {
             if refusal.code == .otherRunAlive { noteOtherRun(refusal) }
             if refusal.code == .idTaken, formation.isJoining { notify(.mustStartOver(reason: refusal.text)) }
         }
+    }
+
+    /// Sends the challenge or the consent, after the messages that have to precede it.
+    private func send(_ answer: LinkMessage, to message: LinkMessage, _ link: PeerLink, _ now: Moment) {
+        if case .hello(let hello) = message {
+            if hello.announcesRuns { sendRuns(to: hello.identity, on: link) }
+            brief(hello.identity, hello.profile, highestProtocol: hello.highestProtocol, on: link)
+        } else if case .challenge(let challenge) = message {
+            // The clocks are compared only at a node's first contact, and a briefing counts as one.
+            if !link.arrivingMembers.isEmpty,
+                let reason = reasonAgainstClock(of: challenge.identity, horizon: challenge.profile.horizon, now)
+            {
+                return refuse(link, asBusy: reason)
+            }
+            guard takeBriefing(link, now) else { return }
+            brief(challenge.identity, challenge.profile, highestProtocol: challenge.protocolVersion, on: link)
+        }
+        link.send(answer)
+    }
+
+    private func refuse(_ link: PeerLink, asBusy reason: String) {
+        link.send(.refuse(Refusal(.busy, reason)))
+        close(link)
     }
 
     /// Checks the peer's runs for a clone or a rollback before a handshake message is handled. Returns false, having
@@ -263,10 +285,8 @@ extension PeerNetwork {
 
     private func establish(_ link: PeerLink, peer: EstablishedPeer, welcome: LinkMessage?, now: Moment) {
         let replica = peer.identity.replica
-        if let reason = reasonAgainst(peer, link, now) {
-            link.send(.refuse(Refusal(.busy, reason)))
-            return close(link)
-        }
+        if let reason = reasonAgainst(peer, link, now) { return refuse(link, asBusy: reason) }
+        guard takeBriefing(link, now) else { return }
         meet(peer.identity, now)
         notify(.peerMet)
         if let former = link.isUpstream ? self.peer(replica)?.upstream : self.peer(replica)?.downstream,
@@ -317,17 +337,20 @@ extension PeerNetwork {
         if peer.protocolVersion < format.level.peerProtocol {
             return "the format level has risen during this handshake"
         }
-        if expelledSources.contains(peer.identity.incarnation) { return "node \(node) was expelled" }
+        if hasMissedExpulsion(peer.identity, link) { return "a node was expelled during this handshake" }
         // The last message of a dead process may arrive after its successor has joined. A live process dials again.
         if members.hasRival(of: peer.identity, since: link.tableAtOpening), !faults.contains(.acceptsLateHandshake) {
             return "another process has joined as node \(node) during this handshake"
         }
-        // A joiner must stamp its writes after the cluster's cuts, so refuse cuts that are far ahead of this node's
-        // clock.
-        guard !hasEverMet, peer.horizon > latestFollowed(now) else { return nil }
-        let lead = (peer.horizon.unixMilliseconds - now.unixMilliseconds) / 1000
+        return reasonAgainstClock(of: peer.identity, horizon: peer.horizon, now)
+    }
+
+    /// A joiner must stamp its writes after the cluster's cuts, so it refuses cuts that are far ahead of its clock.
+    private func reasonAgainstClock(of peer: PeerIdentity, horizon: Stamp, _ now: Moment) -> String? {
+        guard !hasEverMet, horizon > latestFollowed(now) else { return nil }
+        let lead = (horizon.unixMilliseconds - now.unixMilliseconds) / 1000
         let reason =
-            "the clock of \(peer.identity.logName), or of its cluster, is \(lead) seconds ahead of this node's. "
+            "the clock of \(peer.logName), or of its cluster, is \(lead) seconds ahead of this node's. "
             + "The link is refused until the wrong clock is corrected (chronyc makestep, timedatectl set-ntp true)"
         logRefusal(reason, &complaints.refusedPeers, now)
         return reason

@@ -328,7 +328,8 @@ extension PeerNetwork {
                 }
                 link.bytesReceived &+= UInt64(byteCount)
                 if link.peerReplica == nil {
-                    advance(link, message, now)
+                    let isTable = message.kind == .firstMembers
+                    advance(link, isTable ? believed(message, latest: latest, link, now) : message, now)
                 } else if case .relay(.part(let origin, _, _, _)) = message {
                     take(message, link, now)
                     if let stream = downstream(from: origin) { takeFromRelayInbox(stream, now) }
@@ -411,11 +412,7 @@ extension PeerNetwork {
         }
         switch message {
         case .members(let entries): receive(exchange(&link.arrivingMembers, with: []) + entries, link, now)
-        case .firstMembers(let entries):
-            link.arrivingMembers += entries
-            if link.arrivingMembers.count > Replica.countMax * MemberTable.rowsPerReplicaMax {
-                fail(link, "too many members")
-            }
+        case .firstMembers(let entries): collect(entries, link)
         case .alive: break
         case .runs(let statement): receive(statement, link, now)
         case .probe(let sequence, let about):

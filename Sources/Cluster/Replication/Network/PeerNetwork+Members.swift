@@ -80,47 +80,39 @@ extension PeerNetwork {
         for link in links where link.isEstablished && link.protocolVersion >= needed { link.sendChanges(members) }
     }
 
+    /// Keeps rows of a peer's table until the rest of them has arrived.
+    func collect(_ entries: [MemberEntry], _ link: PeerLink) {
+        link.arrivingMembers += entries
+        if link.arrivingMembers.count > Replica.countMax * MemberTable.rowsPerReplicaMax {
+            fail(link, "too many members")
+        }
+    }
+
     /// Merges changes from a peer's table.
     func receive(_ entries: [MemberEntry], _ link: PeerLink, _ now: Moment) {
         if case let level = entries.formatLevel, level > settings.readableLevel {
             return fail(link, "format level \(level), and this a2 reads up to level \(settings.readableLevel)")
         }
-        let before = members.version
         var entries = entries
         for index in entries.indices
         where faults.contains(.ignoresRelayedClaims) && entries[index].node != link.peer?.node {
             entries[index].claims = Claims()
         }
-        guard members.merge(withoutRemovalNotices(entries, link, now)) else { return }
+        merge(withoutRemovalNotices(entries, link, now), now)
+    }
+
+    /// Merges rows of another node's table, and acts on the changes.
+    func merge(_ entries: [MemberEntry], _ now: Moment) {
+        let before = members.version
+        guard members.merge(entries) else { return }
         for replica in entries.map(\.replica) where replica != self.replica {
             if let entry = members.current(replica), !entry.status.isGone { addTarget(entry.address) }
-        }
-        if let source = expelledSource(since: before) {
-            expelledSources.append(source.incarnation)
-            return notify(.mustStartOver(reason: "it has loaded data from \(source.label), which was expelled"))
         }
         noteDepartures(since: before, now)
         noteOwnEntry(now)
         statePlacement()
         broadcastMembers()
         notify(.membersChanged)
-    }
-
-    /// The expelled node from which this joiner may have loaded before its first contact with a member. The members
-    /// may have settled without that node's last writes. They refuse a joiner that names it as a companion, but a
-    /// handshake that began before the link with it does not name it.
-    private func expelledSource(since before: UInt64) -> PeerIdentity? {
-        guard formation.isJoining else { return nil }
-        let hasMemberReported = downstreams.contains { link in
-            link.receiving.comparison.isPeerComplete == true
-                && link.peerReplica.flatMap(members.current)?.status.isGone == false
-        }
-        if hasMemberReported { return nil }
-        // A member may have the replica id of a node that was expelled earlier, so the directories are compared.
-        let expelled = members.departed(since: before).filter { $0.status == .expelled }
-        return peers.map(\.identity).first { peer in
-            expelled.contains { Incarnation.isOfOneDirectory($0.incarnation, peer.incarnation) }
-        }
     }
 
     /// Handles the members that have departed since version `before` of the member table.

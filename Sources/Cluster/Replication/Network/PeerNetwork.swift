@@ -49,9 +49,9 @@ public final class PeerNetwork {
     /// How far each peer's backlog is durable here, including from earlier runs.
     var storedResumePoints: [HandshakeFacts.ResumePoint] = []
     var nextResumePointsMilliseconds: Int64 = 0
-    /// The incarnations of expelled nodes whose data this node has discarded. They outlast the member table, so that
-    /// the next attempt to join does not load from them again.
-    var expelledSources: [UInt128] = []
+    /// The member table that made this joiner start over. Its next attempt begins with that table, so that it does not
+    /// load from the expelled node again.
+    var briefing: (cluster: ClusterID?, entries: [MemberEntry])?
 
     var formation: ClusterFormation
     var nodeIDs: NodeIDAssignment

@@ -28,11 +28,7 @@ extension Replicator {
             var mayCome = true
             var leads = false
             for stamp in entry.versions.stamps where stamp > here[stamp.replica] {
-                if stamp <= fences[stamp.replica] {
-                    // A joiner discards such writes of an expelled node as soon as it has this node's member table.
-                    if !report.isComplete, network.members.current(stamp.replica)?.status == .expelled { continue }
-                    complainOfFence(stamp, here, entry.partition)
-                }
+                if stamp <= fences[stamp.replica] { complainOfFence(stamp, here, entry.partition) }
                 if stamp.replica == peer.replica {
                     // The peer's own missing writes arrive in its stream, unless the stream restarted after them.
                     if link.receiving.isResumed, !unstreamed.contains(entry.partition) { continue }

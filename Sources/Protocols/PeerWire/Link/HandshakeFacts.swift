@@ -57,6 +57,13 @@ public struct HandshakeFacts: Sendable {
         try checkCompanions(profile.companions, of: theirs)
     }
 
+    /// Whether the peer is missing from the member table, and `check` would let it in apart from its companions.
+    public func admitsAsNew(_ theirs: PeerIdentity, _ profile: HandshakeProfile) -> Bool {
+        var profile = profile
+        profile.companions = []
+        return !knows(theirs) && (try? check(theirs, profile)) != nil
+    }
+
     /// Refuses a joiner whose node id belongs to another name. The members that promised it the id may all have
     /// forgotten that promise since.
     private func checkHolder(_ theirs: PeerIdentity) throws(Refusal) {

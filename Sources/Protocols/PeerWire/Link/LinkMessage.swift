@@ -67,7 +67,7 @@ public enum LinkMessage: Equatable {
     /// Changes to the sender's member table; the whole table the first time.
     case members([MemberEntry])
     /// Rows of the member table that did not fit into the `members` message that follows. The receiver merges them
-    /// together with that message.
+    /// together with that message. In a handshake they are the whole table, which is merged with the next step.
     case firstMembers([MemberEntry])
     /// The sender's holding. A downstream numbers its holdings on each link from 1, and the upstream filters its stream
     /// by them.
