@@ -97,12 +97,13 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         var story = Story().with(.crash, [1])
         story.guarantees.switches = [(.migrated, Story.start...Story.start + 1)]
         func verdict(_ request: Request) -> Excuse? { story.guarantees.excuse(forFailureOf: request) }
-        func verdict(secondCrashMilliseconds: Int64) -> Excuse? {
-            var guarantees = story.with(.crash, [2], seconds: 200).guarantees
+        func verdict(secondCrashMilliseconds: Int64, of nodes: [Int] = [2, 3]) -> Excuse? {
+            var guarantees = story.with(.crash, nodes, seconds: 200).guarantees
             guarantees.disturbances[1].startMilliseconds += secondCrashMilliseconds
             return guarantees.excuse(forFailureOf: Story.call(.migrated, at: 1, after: 100_000))
         }
         #expect(verdict(secondCrashMilliseconds: 66_000) == .stuckMigration)
+        #expect(verdict(secondCrashMilliseconds: 66_000, of: [2]) == nil)
         let outside = [Story.call(.migrated, after: 75_002), Story.call(.local, after: 1)].map(verdict)
         return (verdict(Story.call(.migrated, after: 75_000)), outside + [verdict(secondCrashMilliseconds: 66_001)])
     }

@@ -125,7 +125,9 @@ extension SimulatedCluster {
                 disturbing(.outage, [node]) { lasting(milliseconds: milliseconds) }
             }
             machine.lacksDescriptors = false
-            node.descriptorsMilliseconds = nowMilliseconds
+            for peer in nodes where !network.isConnected(node.id, to: peer.id) {
+                node.redialMilliseconds[peer.id] = nowMilliseconds
+            }
         }
     }
 

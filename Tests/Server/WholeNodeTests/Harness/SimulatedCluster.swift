@@ -31,8 +31,8 @@ final class SimulatedNode {
     var startMilliseconds: Int64 = 0
     /// When the node last started, or last recovered from a full disk or from a pause that its peers could notice.
     var returnMilliseconds: Int64 = 0
-    /// When the node's last lack of descriptors ended.
-    var descriptorsMilliseconds = Int64.min
+    /// By peer, the end of the last lack of descriptors that left the node without a link to that peer.
+    var redialMilliseconds: [Int: Int64] = [:]
     /// The periods in which it was paused, or its disk hung.
     var stalls: [ClosedRange<Int64>] = []
     /// The errors that faults allow this node to log: a line must contain one of `texts`, and be logged by

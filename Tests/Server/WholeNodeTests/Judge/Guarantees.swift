@@ -84,8 +84,8 @@ struct Guarantees {
             switching.service == service && recent.contains { $0.impairment.overlaps(switching.period) }
         }
         if isUndecided { return service == .migrated ? .stuckMigration : .undecidedSwitch }
-        if service == .migrated { return hasMissedSwitch(request.node, recent) ? .stuckMigration : nil }
         let places = placements(of: request, recent)
+        if service == .migrated { return hasMissedSwitch(request.node, recent, places) ? .stuckMigration : nil }
         let impairing = recent.filter { $0.impairment.contains(now) }
         let used = nodes(usedFor: service, by: request, places, impairing)
         let standIns = standIns(for: service, request, places, impairing)
@@ -119,12 +119,15 @@ struct Guarantees {
         return hasLostSecondCopy(request) ? .secondLostCopy : nil
     }
 
-    /// Whether the node failed during a switch from or to Redis, and one of these faults began before it could link
-    /// again and learn the outcome.
-    private func hasMissedSwitch(_ node: Int, _ faults: [Disturbance]) -> Bool {
+    /// Whether the node failed during a switch from or to Redis, and these faults cut it off from all others
+    /// before it could link again and learn the outcome.
+    private func hasMissedSwitch(_ node: Int, _ faults: [Disturbance], _ places: ArraySlice<Placement>) -> Bool {
         disturbances.contains { absence in
             let redialling = absence.startMilliseconds...absence.endMilliseconds + Self.redialMilliseconds
-            return absence.nodes.contains(node) && faults.contains { redialling ~= $0.startMilliseconds }
+            let early = faults.filter { redialling ~= $0.startMilliseconds }
+            let others = early.filter { !$0.nodes.contains(node) }
+            return absence.nodes.contains(node) && !others.isEmpty
+                && places.contains { $0.reach(of: node, others).isSubset(of: [node]) }
                 && switches.contains { $0.service == .migrated && $0.period.overlaps(absence.period) }
         }
     }
@@ -134,9 +137,13 @@ struct Guarantees {
     private func crashes(beforeNoticing faults: [Disturbance]) -> [Disturbance] {
         disturbances.filter { crash in
             crash.kind == .crash && layout.fsync != "always"
-                && faults.contains {
-                    ($0.kind == .cutLinks || !Set($0.nodes).isSubset(of: crash.nodes))
-                        && (0...Self.redialMilliseconds).contains(crash.startMilliseconds - $0.startMilliseconds)
+                && faults.contains { fault in
+                    let hasLostContact =
+                        fault.kind == .cutLinks
+                        ? fault.links.contains { !$0.ends.isDisjoint(with: crash.nodes) }
+                        : !Set(fault.nodes).isSubset(of: crash.nodes)
+                    return hasLostContact
+                        && (0...Self.redialMilliseconds).contains(crash.startMilliseconds - fault.startMilliseconds)
                 }
         }
     }
@@ -350,7 +357,7 @@ extension Placement {
     }
 
     /// The running members that a node reaches, directly or through one other that can be dialled.
-    private func reach(of node: Int, _ faults: [Disturbance]) -> Set<Int> {
+    fileprivate func reach(of node: Int, _ faults: [Disturbance]) -> Set<Int> {
         let running = Set(regions.keys).subtracting(lostNodes).subtracting(faults.flatMap(\.nodes))
         let cut = Set(faults.filter { $0.kind == .cutLinks }.flatMap(\.links))
         let neighbours = running.filter { !cut.contains(Link(node, $0)) }

@@ -118,7 +118,8 @@ final class ReadinessWorkload: ClientWorkload {
             // A node at its limit of open files cannot replace a link that an earlier fault has closed, and it needs
             // some time for that afterwards.
             if node.machine.lacksDescriptors, !cluster.network.isConnected(node.id, to: peer.id) { return false }
-            if node.descriptorsMilliseconds > cluster.nowMilliseconds - Self.adaptingMilliseconds { return false }
+            let redial = node.redialMilliseconds[peer.id] ?? .min
+            if redial > cluster.nowMilliseconds - Self.adaptingMilliseconds { return false }
             return !isDeaf && peer !== node && (spells[peer.id]?.readyMilliseconds ?? .max) <= start
                 && !recent.contains { $0.nodes.contains(peer.id) || $0.links.contains(Link(node.id, peer.id)) }
         }
