@@ -80,6 +80,17 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         #expect(other.excuse(forMissing: write, in: Story.call(.local, after: 31_000)) == nil)
     }
 
+    @Test("A burst beyond a node's backlog and log delays only its own writes, and only for two seconds") func burst() {
+        var guarantees = Story(copies: nil).guarantees
+        guarantees.bursts = [(1, Story.start...Story.start + 100)]
+        func verdict(writer: Int, readAfter milliseconds: Int64) -> Excuse? {
+            let write = Story.call(.local, at: writer, after: 50)
+            return guarantees.excuse(forMissing: write, in: Story.call(.local, after: milliseconds))
+        }
+        #expect(verdict(writer: 1, readAfter: 2100) == .recentWrite)
+        #expect(verdict(writer: 1, readAfter: 2102) == nil && verdict(writer: 2, readAfter: 1000) == nil)
+    }
+
     /// Node 1 stops, and node 2 crashes a little later.
     private static func ofEarlyCrash() -> Verdicts {
         func verdict(fsync: String, afterMilliseconds milliseconds: Int64) -> Excuse? {

@@ -85,6 +85,7 @@ extension SimulatedCluster {
             let roundCount = layout.hasSmallLimits && layout.evictionPolicy == nil ? 40 : 1
             let rounds = (0..<roundCount).map { round in (0..<500).map { "f:\(start):\(round).\($0)" } }
             let isFilled = rounds.allSatisfy { client.run([["MSET"] + $0.flatMap { [$0, "v"] }]).replies != nil }
+            if roundCount > 1 { guarantees.bursts.append((node.id, start...nowMilliseconds)) }
             pass(milliseconds: pick([0, 1000]))
             if let error = client.connection.call(pick(["FLUSHDB", "FLUSHDB ASYNC"])).errorText { return error }
             let check = [["EXISTS"] + rounds[roundCount - 1]]

@@ -26,6 +26,8 @@ struct Guarantees {
     /// The periods in which a conversion or a migration may have been switching.
     var switches: [(service: Service, period: ClosedRange<Int64>)] = []
     var clockErrors: [(node: Int, period: ClosedRange<Int64>, milliseconds: Int64)] = []
+    /// The periods in which a node wrote more than its backlog and its retained log hold, so that peers need its states.
+    var bursts: [(node: Int, period: ClosedRange<Int64>)] = []
     /// The times at which a process started in a cluster of only one or two members.
     var startsWithoutThirdClock: [Int64] = []
     /// Whether a node has loaded its data in a hurried replacement or leave, in which the operator takes each step as
@@ -273,7 +275,11 @@ struct Guarantees {
         let waitsForCut =
             read.time.lowerBound - write.time.upperBound <= Self.replyMillisecondsMax
             && recent.contains { $0.links.contains { $0.ends.contains(read.node) } }
-        return isDisturbed || waitsForCut ? .recentWrite : nil
+        let waitsForState = bursts.contains { burst in
+            let resync = burst.period.lowerBound...burst.period.upperBound + Self.replyMillisecondsMax
+            return burst.node == write.node && resync.overlaps(write.time) && resync.overlaps(read.time)
+        }
+        return isDisturbed || waitsForCut || waitsForState ? .recentWrite : nil
     }
 
     /// The excuse, if any, for two workers getting the same job.
