@@ -228,6 +228,25 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A read that is sent again keeps its deadline", arguments: [false, true])
+    func repeatedRead(breaksLink: Bool) {
+        simulate(Layout(regions: [2], copies: 1)) { cluster in
+            cluster.ask(cluster[2], "CLIENT PAUSE 45000 ALL")
+            let start = cluster.nowMilliseconds
+            var errorCount = 0
+            let readers = (0..<10).map { key in
+                cluster.concurrently { if cluster.client(1).call("GET key:\(key)").isError { errorCount += 1 } }
+            }
+            cluster.pass(milliseconds: 4000)
+            if breaksLink { cluster.network.resetConnections(between: 1, and: 2) }
+            for join in readers { join() }
+            let milliseconds = cluster.nowMilliseconds - start
+            cluster.expect(errorCount > 0, "no read has timed out")
+            cluster.expect(milliseconds <= 20_500, "the reads end after \(milliseconds) ms")
+            cluster.pass(milliseconds: 25_000)
+        }
+    }
+
     @Test("A read of a distant keyspace ends by its deadline although the catalog keeps changing")
     func changingCatalog() {
         simulate(Layout(regions: [2])) { cluster in

@@ -33,6 +33,8 @@ final class ForwardingClient {
     /// The links that still owe the reply to a request that has timed out. Until it arrives, they get no other request
     /// of this client.
     var overdue: [LinkEnd] = []
+    /// The deadline of the last round, which also holds for the rounds that repeat it. Nil after a wait without one.
+    var roundDeadlineMilliseconds: Int64?
 
     private var writes: [Writes] = []
     /// The partitions that the client wrote at homes which then dropped them, and whose links have since closed.

@@ -141,7 +141,12 @@ public final class HomeDestination: RemoteDestination {
         if case .writtenHomes(let writtenHere) = batch.pieces[0].target {
             client.aimWait(batch, writtenHere: writtenHere)
         }
-        if let since = batch.refusedSinceMilliseconds, now - since >= RouteTable.patienceMilliseconds { giveUp(batch) }
+        var deadline = now + node.remoteReplyMillisecondsMax
+        if let since = batch.refusedSinceMilliseconds {
+            deadline = client.roundDeadlineMilliseconds ?? deadline
+            if now >= min(deadline, since + RouteTable.patienceMilliseconds) { giveUp(batch) }
+        }
+        client.roundDeadlineMilliseconds = deadline
         // Another destination may have answered the earlier pieces.
         var index = batch.firstPending ?? batch.pieces.count
         var isPending = false
@@ -160,7 +165,7 @@ public final class HomeDestination: RemoteDestination {
             index += 1
         }
         for place in client.parts.indices {
-            limit(place, of: client, toMilliseconds: now + node.remoteReplyMillisecondsMax)
+            limit(place, of: client, toMilliseconds: deadline)
             send(client.parts[place], of: batch, client)
         }
         guard client.parts.isEmpty else { return }
@@ -344,6 +349,7 @@ public final class HomeDestination: RemoteDestination {
             if !client.parts[place].isCancelled { client.parts[place].deadlineMilliseconds = .max }
             if !body.isEmpty { batch.replaceCommand(with: body) }
             batch.refusedSinceMilliseconds = nil
+            client.roundDeadlineMilliseconds = nil
             report(.blocked(timeoutMilliseconds: timeoutMilliseconds), of: client.remote)
         case .reply(let reply):
             if let client = clients[message.id] {
@@ -385,6 +391,7 @@ public final class HomeDestination: RemoteDestination {
             if count > 0 { batch.refusedSinceMilliseconds = nil }
             if count == 0, !part.isCancelled {
                 batch.refusedSinceMilliseconds = batch.refusedSinceMilliseconds ?? now
+                if link == .loopback { client.roundDeadlineMilliseconds = nil }
             }
         }
         guard client.parts.isEmpty else { return }
