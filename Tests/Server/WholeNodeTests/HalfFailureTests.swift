@@ -155,11 +155,10 @@ extension SimulatedCluster {
         // Each thread has links of its own, so that some are still waiting when the tunnel opens.
         let layout = Layout(regions: [4], copies: 3, hasKeyspace: true, options: ["threads=3"], delayMicroseconds: 5000)
         simulate(layout) { cluster in
-            for _ in 0..<4 {
-                cluster.pass(milliseconds: 6000 + cluster.random(below: 500))
-                cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
-                cluster.expectRecovery(at: [2]) { cluster.inject(.undialable, node: 2, milliseconds: 7000) }
-            }
+            cluster.pass(milliseconds: 6000 + cluster.random(below: 500))
+            cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
+            cluster.expectRecovery(at: [2]) { cluster.inject(.undialable, node: 2, milliseconds: 7000) }
+            cluster.expect(cluster[1].hasLogged("only through node"), "no tunnel has replaced the standby")
         }
     }
 
