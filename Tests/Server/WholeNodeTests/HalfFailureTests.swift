@@ -246,6 +246,25 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A read of several homes keeps its deadline, although one answers after the other's link has broken")
+    func repeatedReadOfSeveralHomes() {
+        simulate(Layout(regions: [3], copies: 1)) { cluster in
+            cluster.ask(cluster[2], "CLIENT PAUSE 45000 ALL")
+            cluster.ask(cluster[3], "CLIENT PAUSE 8000 ALL")
+            let start = cluster.nowMilliseconds
+            let join = cluster.concurrently {
+                let reply = cluster.client(1).run([["MGET"] + (0..<30).map { "key:\($0)" }])[0]
+                cluster.expect(reply.isError, "the read gives \(reply)")
+            }
+            cluster.pass(milliseconds: 4000)
+            cluster.network.resetConnections(between: 1, and: 2)
+            join()
+            let milliseconds = cluster.nowMilliseconds - start
+            cluster.expect(milliseconds <= 20_500, "the read ends after \(milliseconds) ms")
+            cluster.pass(milliseconds: 25_000)
+        }
+    }
+
     @Test("A read of a distant keyspace ends by its deadline although the catalog keeps changing")
     func changingCatalog() {
         simulate(Layout(regions: [2])) { cluster in

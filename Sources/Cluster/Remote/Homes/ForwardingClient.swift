@@ -35,6 +35,8 @@ final class ForwardingClient {
     var overdue: [LinkEnd] = []
     /// The deadline of the last round, which also holds for the rounds that repeat it. Nil after a wait without one.
     var roundDeadlineMilliseconds: Int64?
+    /// A part of the current round has to be sent again, whatever the other homes answer.
+    var mustRepeatRound = false
 
     private var writes: [Writes] = []
     /// The partitions that the client wrote at homes which then dropped them, and whose links have since closed.

@@ -147,6 +147,7 @@ public final class HomeDestination: RemoteDestination {
             if now >= min(deadline, since + RouteTable.patienceMilliseconds) { giveUp(batch) }
         }
         client.roundDeadlineMilliseconds = deadline
+        client.mustRepeatRound = false
         // Another destination may have answered the earlier pieces.
         var index = batch.firstPending ?? batch.pieces.count
         var isPending = false
@@ -388,9 +389,9 @@ public final class HomeDestination: RemoteDestination {
         case (.overflowed, _): batch.noteOverflow(of: part.pieces)
         case (.finished, _), (.stopping, _), (.needsScripts, _):
             let count = takeReplies(reply, for: part, of: batch, client)
-            if count > 0 { batch.refusedSinceMilliseconds = nil }
+            if count > 0 { batch.refusedSinceMilliseconds = client.mustRepeatRound ? now : nil }
             if count == 0, !part.isCancelled {
-                batch.refusedSinceMilliseconds = batch.refusedSinceMilliseconds ?? now
+                repeatRound(of: batch, client, now: now)
                 if link == .loopback { client.roundDeadlineMilliseconds = nil }
             }
         }
@@ -440,9 +441,14 @@ public final class HomeDestination: RemoteDestination {
                 failAsDown(index, of: batch)
             } else {
                 batch.pieces[index].state = .pending
-                batch.refusedSinceMilliseconds = batch.refusedSinceMilliseconds ?? now
+                repeatRound(of: batch, client, now: now)
             }
         }
+    }
+
+    private func repeatRound(of batch: RemoteBatch, _ client: ForwardingClient, now: Int64) {
+        client.mustRepeatRound = true
+        batch.refusedSinceMilliseconds = batch.refusedSinceMilliseconds ?? now
     }
 
     // MARK: Changes of the routes
