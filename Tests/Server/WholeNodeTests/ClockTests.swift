@@ -216,6 +216,32 @@ import Testing
         }
     }
 
+    @Test(
+        "A wrong clock behind slow links changes a TTL by at most their round trip",
+        arguments: [-45_000, -1200, 1200, 45_000])
+    func wrongClockBehindSlowLinks(milliseconds: Int64) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            let others = [cluster[2], cluster[3]]
+            var start: Int64 = 0
+            var end: Int64 = 0
+            cluster[1].machine.wallOffsetMilliseconds += milliseconds
+            cluster.delaying(others.map { cluster.network.path(from: $0.id, to: 1) }, microseconds: 1_400_000) {
+                for other in others { cluster.network.resetConnections(between: other.id, and: 1) }
+                cluster.pass(milliseconds: 20_000)
+                cluster.ask(cluster[1], "A2.KEYSPACE CREATE a PREFIX a:")
+                cluster.ask(cluster[1], "SET a:first 1")
+                start = cluster.nowMilliseconds
+                cluster.ask(cluster[1], "SET a:lock me PX 30000")
+                end = cluster.nowMilliseconds
+            }
+            cluster.pass(milliseconds: Int(start + 30_000 - 1500 - cluster.nowMilliseconds))
+            cluster.expect("GET a:lock", at: 2, gives: "me")
+            cluster.pass(milliseconds: Int(end + 30_000 + 1500 - cluster.nowMilliseconds))
+            cluster.expect("EXISTS a:lock", at: 2, gives: "0")
+        }
+    }
+
     @Test("A write with the consistency reachable does not wait for a holder whose clock is far behind")
     func reachableBesideSlowClock() {
         simulate(Layout(consistency: "reachable")) { cluster in
