@@ -203,6 +203,17 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
                 { Story().guarantees.excuse(forRepetitionOf: Story.call(.local, at: 1, after: 0), by: $0) },
                 Story.call(.local, after: 501), Story.call(.local, after: 502), Story.call(.local, at: 1, after: 1),
                 Story.call(.spread, after: 1))
+        case .olderState:
+            guarantees = Story().guarantees
+            guarantees.olderStates = [(3, Story.start...Story.start + 100)]
+            func read(_ service: Service, at node: Int = 3, after milliseconds: Int64) -> Request {
+                var request = Story.call(service, at: node, after: milliseconds)
+                request.isReadOnly = true
+                return request
+            }
+            return judge(
+                guarantees.excuse(forStaleAnswerTo:), read(.local, after: 100), read(.local, after: 101),
+                read(.local, at: 2, after: 1), read(.strong, after: 1), Story.call(.local, after: 1))
         case .unsyncedWrites:
             return judge(
                 Story(fsync: "everysec").withLoss(excuse, of: 1, milliseconds: 2000).guarantees.excuse(forLossOf:),

@@ -73,8 +73,12 @@ extension SimulatedCluster {
                 // The frames of the peers may arrive long before the states with the node's own writes.
                 let outgoing = members.filter { $0 !== node }.map { network.path(from: node.id, to: $0.id) }
                 delaying(outgoing, microseconds: pick([0, 80_000])) {
+                    let index = guarantees.olderStates.count
+                    let since = nowMilliseconds
+                    guarantees.olderStates.append((node.id, since...Int64.max))
                     start(node)
                     awaitReady([node])
+                    guarantees.olderStates[index].period = since...nowMilliseconds
                 }
                 awaitPlacement()
             }

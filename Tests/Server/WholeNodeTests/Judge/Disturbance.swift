@@ -21,6 +21,7 @@ struct Request {
     var services: [Service]
     var partitions = PartitionSet.all
     var time: ClosedRange<Int64>
+    var isReadOnly = false
 }
 
 struct Link: Hashable {

@@ -8,7 +8,7 @@ enum Excuse: String, CaseIterable, Sendable {
     case noCopy, noQuorum, secondLostCopy, unnoticedFailure, recovery, eviction, undecidedSwitch, stuckMigration,
         everyMember
     // Stale answers.
-    case failedHolder, twoHomes, recentWrite
+    case failedHolder, twoHomes, recentWrite, olderState
     // Losses.
     case unsyncedWrites, unsentWrites
     // Restores.
@@ -44,6 +44,7 @@ enum Excuse: String, CaseIterable, Sendable {
         case .twoHomes: "Until then, and during a network partition, a key can have two homes."
         case .recentWrite:
             "A read may miss recent writes of other nodes, and a condition such as NX holds only on the node that tests it."
+        case .olderState: "Until it is ready, it can answer reads from the older state."
         case .unsyncedWrites:
             "With the default, everysec, the node can lose its last two seconds of writes, except those that had reached a peer."
         case .unsentWrites: "Writes that had reached a peer are kept, and the replacement fetches them."

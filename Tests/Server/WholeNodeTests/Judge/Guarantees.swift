@@ -28,6 +28,8 @@ struct Guarantees {
     var clockErrors: [(node: Int, period: ClosedRange<Int64>, milliseconds: Int64)] = []
     /// The periods in which a node wrote more than its backlog and its retained log hold, so that peers need its states.
     var bursts: [(node: Int, period: ClosedRange<Int64>)] = []
+    /// The periods from a node's start on an older state of its disk until it was ready.
+    var olderStates: [(node: Int, period: ClosedRange<Int64>)] = []
     /// The times at which a process started in a cluster of only one or two members.
     var startsWithoutThirdClock: [Int64] = []
     /// Whether a node has loaded its data in a hurried replacement or leave, in which the operator takes each step as
@@ -244,6 +246,8 @@ struct Guarantees {
     /// The excuse, if any, for an answer from an earlier state, which lacks writes that the client made within
     /// `request.time`.
     func excuse(forStaleAnswerTo request: Request) -> Excuse? {
+        let isOutdated = olderStates.contains { $0.node == request.node && $0.period ~= request.time.upperBound }
+        if isOutdated, request.isReadOnly, request.services == [.local] { return .olderState }
         guard request.services.contains(.spread) else { return excuse(forLossOf: request) }
         let recent = disturbances.filter { $0.impairment.overlaps(request.time) }
         guard !recent.isEmpty else { return nil }

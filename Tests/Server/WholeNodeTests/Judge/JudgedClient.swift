@@ -101,6 +101,7 @@ final class JudgedClient {
 
     func request(_ commands: [[String]], since start: Int64) -> Request {
         var request = Request(node: node.id, services: services, time: start...cluster.nowMilliseconds)
+        request.isReadOnly = commands.allSatisfy { Self.reads.contains($0[0]) }
         let lists = commands.map(Self.keys)
         if !lists.contains(nil) {
             let keys = lists.flatMap { $0 ?? [] }
@@ -118,6 +119,8 @@ final class JudgedClient {
     private func service(of key: String) -> Service {
         [.strong, .converted].first { key.hasPrefix($0.prefix) } ?? cluster.layout.crdtService
     }
+
+    private static let reads: Set = ["GET", "MGET", "HGET", "EXISTS", "JSON.GET", "FT.SEARCH"]
 
     /// Nil for a command that reads or writes all partitions. Further keys of a command have the hash tag of the first.
     private static func keys(of words: [String]) -> [String]? {
