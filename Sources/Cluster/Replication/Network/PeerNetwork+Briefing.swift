@@ -28,12 +28,10 @@ extension PeerNetwork {
     func takeBriefing(_ link: PeerLink, _ now: Moment) -> Bool {
         let entries = exchange(&link.arrivingMembers, with: [])
         if entries.isEmpty { return true }
-        let present = members.present
-        let source = entries.first { entry in
-            entry.status == .expelled
-                && present.contains { Incarnation.isOfOneDirectory($0.incarnation, entry.incarnation) }
-        }
-        if let source {
+        probe("a joiner is briefed")
+        if let source = entries.first(where: {
+            $0.status == .expelled && members.isPresent(directoryOf: $0.incarnation)
+        }) {
             // A node that has finished loading may have writes of its own. Its next handshake names the expelled node.
             close(link)
             guard formation.isJoining else { return false }
@@ -55,6 +53,6 @@ extension PeerNetwork {
     /// briefing of this handshake may have come before that expulsion.
     func hasMissedExpulsion(_ peer: PeerIdentity, _ link: PeerLink) -> Bool {
         members.departed(since: link.tableAtOpening).contains { $0.status == .expelled }
-            && !members.present.contains { Incarnation.isOfOneDirectory($0.incarnation, peer.incarnation) }
+            && !members.isPresent(directoryOf: peer.incarnation)
     }
 }

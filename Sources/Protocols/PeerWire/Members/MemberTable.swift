@@ -61,6 +61,11 @@ public struct MemberTable: Equatable, Sendable {
     /// The current rows of all replicas that are not gone, ascending. They include this node's own row.
     public var present: [MemberEntry] { currents.filter { !$0.status.isGone } }
 
+    /// Whether a present member runs on the data directory of this incarnation.
+    public func isPresent(directoryOf incarnation: UInt128) -> Bool {
+        present.contains { Incarnation.isOfOneDirectory($0.incarnation, incarnation) }
+    }
+
     /// Replicas that two incarnations claim at once, because two nodes admitted them without knowing of each other.
     public var conflicts: [Replica] {
         names.filter { name in name.rows.count { !$0.entry.status.isGone } > 1 }.map(\.replica)
