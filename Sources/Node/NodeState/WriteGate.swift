@@ -10,7 +10,7 @@ public struct WriteGate: Sendable, Equatable {
         case barred
         /// This node's clock is ahead of those of the peers. Owner: `Replicator.checkClock`.
         case clock
-        /// A member has reported this node's removal, and no other member is reachable. Owner:
+        /// A member has reported this node's removal, and too few others contradict it. Owner:
         /// `PeerNetwork.checkMembership`.
         case membershipInDoubt
         /// This node is alone in its cluster, and another cluster lists it as a member. Owner: `PeerNetwork.noteRival`.

@@ -96,13 +96,13 @@ import Testing
         desk.say(.members([MemberEntry(try Self.identity(3))]), second)
         desk.say(.refuse(Refusal(.expelled, "node 1 was expelled")), second)
         desk.turn()
-        #expect(gate(desk).contains("reports that this node was expelled, and no other member is reachable"))
+        #expect(gate(desk).contains("reports that this node was expelled, and too few other members contradict it"))
         let again = try desk.linkFrom()
         desk.turn()
         #expect(gate(desk) == "")
         desk.say(.refuse(Refusal(.expelled, "node 1 was expelled")), again)
         for _ in 0..<15 { desk.pass(1000) }
-        #expect(gate(desk).contains("no other member is reachable"))
+        #expect(gate(desk).contains("too few other members"))
         for _ in 0..<15 { desk.pass(1000) }
         #expect(gate(desk) == "")
     }

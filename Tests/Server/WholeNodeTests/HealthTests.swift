@@ -187,6 +187,37 @@ extension [Finding] {
         }
     }
 
+    @Test("A node that has joined an expelled one rejects writes, and the members report it") func outsider() {
+        simulate(Layout()) { cluster in
+            let members = [cluster[1], cluster[2]]
+            let expelled = cluster[3]
+            cluster.expectedErrors.append("expelled")
+            cluster.cutting(members.flatMap { cluster.paths($0, expelled) }) {
+                cluster.pass(milliseconds: 12_000)
+                cluster.ask(cluster[1], "A2.EXPEL 3")
+                let outsider = cluster.addNode(inRegion: 0)
+                cluster.cutting(members.flatMap { cluster.paths($0, outsider) }) {
+                    cluster.start(outsider)
+                    cluster.ask(outsider, "SET lost 1")
+                }
+                cluster.pass(milliseconds: 30_000)
+                cluster.expect("SET lost 2", at: outsider.id, gives: "READONLY")
+                cluster.expect(cluster.client(outsider.id).call("A2.READY").isError, "the refused node is ready")
+                cluster.expect("EXISTS lost", at: 1, gives: "0")
+                for _ in 0..<30 {
+                    cluster.pass(milliseconds: 1000)
+                    let codes = cluster.findings(at: [1, 2]).map(\.code)
+                    cluster.expect(codes == ["node-refused"], "the members report \(codes)")
+                }
+                for node in [outsider, expelled] {
+                    node.process?.kill()
+                    node.isMember = false
+                }
+            }
+            cluster.awaitFindings([], at: [1, 2])
+        }
+    }
+
     @Test("A new node reports that it denies rate limits for an expelled one") func deniedQuotas() {
         simulate(Layout()) { cluster in
             cluster.ask(cluster[1], "QUOTASET rate 100 1")

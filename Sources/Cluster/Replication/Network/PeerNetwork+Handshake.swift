@@ -168,6 +168,7 @@ extension PeerNetwork {
         if case .firstMembers(let rows) = message { return formation.isJoining ? collect(rows, link) : close(link) }
         guard checkRuns(before: message, link, now) else { return }
         let dialled = link.handshake.dialled
+        let challenged = link.handshake.challenged
         let hasProved = link.sealed != nil || dialled != nil
         switch link.handshake.receive(message, facts) {
         case .send(let answer): send(answer, to: message, link, now)
@@ -178,6 +179,10 @@ extension PeerNetwork {
             if let answer { link.send(answer) }
             if !isTheirs, refusal.code == .oneself, case .hello(let hello) = message {
                 return noteOneself(hello, link, now)
+            }
+            if !isTheirs, refusal.code == .expelled, let challenged, !facts.knows(challenged) {
+                counters.outsiderContacts &+= 1
+                counters.outsider = challenged.label
             }
             if isTheirs, let dialled { noteShutOut(by: refusal, from: dialled.replica, now) }
             noteRefusal(refusal, isTheirs: isTheirs, isProved: hasProved, link, now)
@@ -266,7 +271,8 @@ extension PeerNetwork {
         // Before authentication a refusal names no node.
         let text = link.sealed?.isOpen == false ? "\(link.place): \(refusal.text)" : refusal.text
         guard let target = link.target else {
-            return logRefusal("refused a peer: \(text)", &complaints.refusedPeers, now)
+            let message = isTheirs ? "a peer refused the link: \(text)" : "refused a peer: \(text)"
+            return logRefusal(message, &complaints.refusedPeers, now)
         }
         let isDuplicate = isTheirs && isProved && refusal.code == .duplicateNode
         if !link.isIntroduced { targets[target].finding = isDuplicate ? .refusesAsDuplicate : .nothingWrong }

@@ -56,10 +56,11 @@ extension PeerNetwork {
             broadcastMembers()
             return notify(.membersChanged)
         }
-        let isHeard = links.contains { link in
-            link.isEstablished && link.peer.map { witnesses.contains($0.replica) } == true
+        let heardCount = witnesses.count { witness in links.contains { $0.isEstablished && $0.peer?.replica == witness }
         }
-        if isHeard { endDoubt() } else { doubt(removalNotices[0]) }
+        // The only witness of a joiner may be the expelled node that has admitted it, so it follows the greater number.
+        let isJoining = members.entry(of: replica, incarnation: incarnation)?.status == .joining
+        if heardCount >= (isJoining ? removalNotices.count : 1) { endDoubt() } else { doubt(removalNotices[0]) }
     }
 
     /// Whether the other replica may still count this node as a member. One that is excluded itself does not, or nodes
@@ -69,7 +70,7 @@ extension PeerNetwork {
         return !links.contains { $0.isEstablished && $0.peer?.replica == other && $0.isShutOut }
     }
 
-    /// A member has reported this node's removal, and no other member is reachable.
+    /// A member has reported this node's removal, and too few other members are reachable to contradict it.
     var isDoubted: Bool { node[gate: .membershipInDoubt] != nil }
 
     private func endDoubt() {
@@ -80,7 +81,7 @@ extension PeerNetwork {
         guard !isDoubted, node[gate: .barred] == nil else { return }
         let author = members.current(notice.author)?.label ?? "node \(notice.author)"
         let text =
-            "\(author) reports that this node \(notice.entry.status.phrase), and no other member is reachable. "
+            "\(author) reports that this node \(notice.entry.status.phrase), and too few other members contradict it. "
             + "Writes are rejected. If the report is correct, \(Refusal.rejoinAdvice)"
         node[gate: .membershipInDoubt] = WriteGate("READONLY \(text)")
         log(.warning, text)

@@ -100,6 +100,7 @@ extension Node {
             .uncertainWrites: uncertainStrong + uncertainSpread + report.quorumUncertainWrites,
             .forks: report.forks, .framesAhead: report.framesAhead, .divergedKeys: report.divergedKeys,
             .clusterConflicts: report.clusterConflicts, .supersededContacts: report.supersededContacts,
+            .outsiderContacts: report.outsiderContacts,
             .blockingLoadMicroseconds: memory.tier?.statistics.blockingMicroseconds ?? 0,
         ]
     }

@@ -205,6 +205,12 @@ let replicationRules: [FindingRule] = [
             "\(facts.cluster.excludedProcess) runs on a clone or an outdated copy of that node's data directory")
     },
     FindingRule(
+        code: "node-refused", severity: .warning, timing: .after(seconds: 12), isShared: true,
+        meaning:
+            "A new node has joined an expelled one that still runs. The members refuse it, and get none of its writes.",
+        nextStep: "stop the expelled node. Move the clients of the new one to members, and \(Refusal.rejoinAdvice)"
+    ) { .when($0.recent[.outsiderContacts] > 0, "\($0.cluster.outsider) has joined an expelled node") },
+    FindingRule(
         code: "other-cluster", severity: .critical, timing: .after(seconds: 12),
         meaning: "The node keeps meeting a node that has founded another cluster. Their data does not merge.",
         nextStep: "its log names both clusters, and explains how to copy the keys: a2 console :events"

@@ -24,7 +24,7 @@ public struct RecentActivity: Sendable {
     public enum Counter: CaseIterable, Sendable {
         case commands, forwardedRequests, connections, loopCPUMicroseconds, writesWithoutMemory, uncertainWrites
         case forks, supersededContacts, framesAhead, divergedKeys, clusterConflicts, blockingLoadMicroseconds
-        case hits, misses, evictions, commandTicks, clientBytes
+        case outsiderContacts, hits, misses, evictions, commandTicks, clientBytes
     }
 
     public struct Period: Sendable {

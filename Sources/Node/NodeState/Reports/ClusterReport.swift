@@ -150,6 +150,9 @@ public struct ClusterReport: Sendable {
     public var supersededContacts: UInt64 = 0
     /// Describes the last process that was counted in `supersededContacts` or `forks`; empty for none.
     public var excludedProcess = ""
+    /// Handshakes of nodes that only an expelled one has admitted. `outsider` describes the last of them.
+    public var outsiderContacts: UInt64 = 0
+    public var outsider = ""
     public var framesHeldBytes = 0
     public var framesAhead: UInt64 = 0
     public var statesJoined: UInt64 = 0

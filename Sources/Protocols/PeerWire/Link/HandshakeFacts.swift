@@ -114,7 +114,7 @@ public struct HandshakeFacts: Sendable {
 
     /// Whether the member table lists the peer's data directory, under any replica id: it may have changed its id
     /// unnoticed.
-    private func knows(_ theirs: PeerIdentity) -> Bool {
+    public func knows(_ theirs: PeerIdentity) -> Bool {
         table.entries.contains {
             $0.node == theirs.node
                 && Incarnation.isOfOneDirectory($0.incarnation, theirs.incarnation)
