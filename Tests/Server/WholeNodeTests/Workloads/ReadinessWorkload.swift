@@ -62,6 +62,7 @@ final class ReadinessWorkload: ClientWorkload {
             let number = lastNumber
             guard writer.call("SET beacon:\(node.id) \(number)") != nil else { return }
             beacons[node.id, default: []].append((number, writer.lastRequest))
+            node.beaconMilliseconds = cluster.nowMilliseconds
         }
         func ask() {
             guard let probe = probe(node, prober), node.isMember else {
