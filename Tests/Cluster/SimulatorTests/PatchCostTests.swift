@@ -73,6 +73,23 @@
             #expect(many <= 2 * few, "\(few) and \(many) visits")
         }
 
+        @Test(
+            "The writes of a lagging peer do not each pass all later patches",
+            arguments: ["APPEND k #", "SETRANGE k # ab"])
+        func lagging(command: String) {
+            var regions = Regions(3)
+            let count = 1100
+            for number in 0..<2 * count {
+                regions.play("\(number / count) " + command.replacing("#", with: "\(number)"))
+            }
+            let before = Table.visits
+            while regions.simulation.deliver(from: 0, to: 1) {}
+            // Each write takes a few binary searches.
+            #expect(Table.visits - before < 50 * count)
+            regions.synchronize()
+            #expect(regions.answers("GET k").count == 1)
+        }
+
         private func addresses(_ regions: Regions) -> [UInt] {
             (0..<2).map { node in
                 regions.state(node).cell.patches.latest.withUnsafeBufferPointer { UInt(bitPattern: $0.baseAddress) }

@@ -40,7 +40,7 @@ extension KeyState {
 extension Cell {
     /// The most later patches that are reapplied in place; beyond it, the value is recomputed. A reconnecting member
     /// sends patches that precede thousands of others, and one recomputation serves many of them.
-    private static let repeatedPatchesMax = 1024
+    private static var repeatedPatchesMax: Int { workLimit(1024, small: 32) }
 
     /// Adds one patch to a value that includes all the others. A peer's patch usually precedes a few local ones, which
     /// are then reapplied. Returns false if the result would differ from applying them in stamp order.
@@ -48,7 +48,7 @@ extension Cell {
         let patch = patches[index]
         guard isShown(patch, winner) else { return true }
         guard runs.allSatisfy({ $0.start <= patch.stamp }) else { return false }
-        if commuting.first <= patch.stamp {
+        if patchFacts.firstCommuting <= patch.stamp {
             for operation in patch.operations { operation.apply(to: &value) }
             return true
         }

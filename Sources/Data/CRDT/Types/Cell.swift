@@ -63,8 +63,8 @@ public struct Cell: Equatable, Sendable {
     /// In dot order.
     public internal(set) var bases: [CellBase] = []
     /// In stamp order.
-    public internal(set) var patches = PatchBlocks() { didSet { commuting = CommutingPatches() } }
-    var commuting = CommutingPatches()
+    public internal(set) var patches = PatchBlocks() { didSet { patchFacts = PatchFacts() } }
+    var patchFacts = PatchFacts()
     /// Live runs, ordered by `last`.
     public internal(set) var runs: [Run] = []
     /// The latest reset of each replica's increments, in dot order.

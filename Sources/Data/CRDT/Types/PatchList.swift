@@ -1,13 +1,15 @@
 /// A cell's patches, in stamp order. None settles while a member is unreachable, so an insert must not scan them all.
 import A2Base
 
-/// Tracks the latest patches of a cell that are known to commute, that is, to give the same value in any order.
+/// What is known about the latest patches of a cell.
 ///
-/// A peer's patch sorts before all patches that were written while it was in flight, thousands on a busy key. If they
-/// commute, a merge can skip them. This state is derived from the patches, and so takes no part in equality.
-struct CommutingPatches: Equatable, Sendable {
-    /// The patches from this stamp on commute with each other.
-    var first = Stamp.distantFuture
+/// A peer's patch sorts before all patches that were written while it was in flight, thousands on a busy key. These
+/// facts let a merge skip them. They are derived from the patches, and so take no part in equality.
+struct PatchFacts: Equatable, Sendable {
+    /// The patches from this stamp on commute, that is, give the same value in any order.
+    var firstCommuting = Stamp.distantFuture
+    /// No patch from this stamp on is a pack.
+    var firstUnpacked = Stamp.distantFuture
 
     static func == (_: Self, _: Self) -> Bool { true }
 }
@@ -16,9 +18,9 @@ extension Cell {
     mutating func insert(_ patch: Patch) {
         let index = patches.position(from: patch.stamp)
         let commutes = commutesWithLater(patch, at: index)
-        // A snapshot or a peer's state may have delivered the patch, possibly inside a pack, ahead of its frame. A pack
-        // never commutes, so if the later patches commute, only the one at `index` can be a duplicate.
-        let next = (index..<(commutes ? min(index + 1, patches.count) : patches.count)).first {
+        // A snapshot or a peer's state may have delivered the patch, possibly inside a pack, ahead of its frame. So only
+        // the patch at `index`, or a later pack, can be a duplicate.
+        let next = (index..<endOfPacks(after: index)).first {
             countVisit()
             return patches[$0].stamp.replica == patch.stamp.replica
         }
@@ -26,9 +28,12 @@ extension Cell {
         // Check only the neighbours, so that a debug build has the complexity of a release build.
         assert(index == 0 || patches[index - 1].stamp < patch.stamp, "patches out of order")
         assert(index == patches.count || patch.stamp <= patches[index].stamp, "patches out of order")
-        let first = commuting.first
+        let known = patchFacts
         patches.insert(patch, at: index)
-        if commutes || patch.stamp < first { commuting.first = commutes ? min(first, patch.stamp) : first }
+        if commutes || patch.stamp < known.firstCommuting {
+            patchFacts.firstCommuting = commutes ? min(known.firstCommuting, patch.stamp) : known.firstCommuting
+        }
+        if patch.first == patch.stamp { patchFacts.firstUnpacked = known.firstUnpacked }
         guard patch.needsBase else { return }
         // An LSET permanently hides its author's earlier ones: any clear that removes it has seen them too.
         patches.removeAll {
@@ -36,18 +41,30 @@ extension Cell {
         }
     }
 
-    /// Whether the patch commutes with all patches from `index` on. The result is cached in `commuting`, so each patch
+    /// The position that follows the patch at `index`, if there is one, and all later packs.
+    private mutating func endOfPacks(after index: Int) -> Int {
+        guard index + 1 < patches.count else { return patches.count }
+        var end = patches.position(from: patchFacts.firstUnpacked)
+        while end > index + 1, patches[end - 1].first == patches[end - 1].stamp {
+            countVisit()
+            end -= 1
+            patchFacts.firstUnpacked = patches[end].stamp
+        }
+        return max(end, index + 1)
+    }
+
+    /// Whether the patch commutes with all patches from `index` on. The result is cached in `patchFacts`, so each patch
     /// is examined only once until the list is rewritten.
     private mutating func commutesWithLater(_ patch: Patch, at index: Int) -> Bool {
         guard let kind = patch.commutingKind, patches.isEmpty || patches[patches.count - 1].commutingKind == kind else {
             return false
         }
-        if commuting.first <= patch.stamp { return true }
-        var start = patches.position(from: commuting.first)
+        if patchFacts.firstCommuting <= patch.stamp { return true }
+        var start = patches.position(from: patchFacts.firstCommuting)
         while start > index, patches[start - 1].commutingKind == kind {
             countVisit()
             start -= 1
-            commuting.first = patches[start].stamp
+            patchFacts.firstCommuting = patches[start].stamp
         }
         return start <= index
     }
