@@ -274,10 +274,10 @@ extension SimulatedCluster {
         // The window of unsynced writes ends where a recent stall began, because the node could not sync during the
         // stall.
         let stalls = node.stalls.filter { $0.upperBound > nowMilliseconds - Guarantees.unsyncedMillisecondsMax }
-        // A slow disk makes writes wait, so that the last ones can be older than the crash.
-        let lastWrite = node.machine.slowSync == nil ? nil : node.beaconMilliseconds
-        let start =
-            (stalls.map(\.lowerBound).min() ?? lastWrite ?? nowMilliseconds) - Guarantees.unsyncedMillisecondsMax
+        // A slow disk makes writes wait for a few syncs, so that the last ones can be older than the crash.
+        let waitMilliseconds = 3 * Int64(node.machine.slowSync?.microseconds ?? 0) / 1000
+        let lastWrite = max(node.beaconMilliseconds, node.startMilliseconds, nowMilliseconds - waitMilliseconds)
+        let start = (stalls.map(\.lowerBound).min() ?? lastWrite) - Guarantees.unsyncedMillisecondsMax
         guarantees.losses.append(Loss(node: node.id, excuse: .unsyncedWrites, period: start...nowMilliseconds))
     }
 

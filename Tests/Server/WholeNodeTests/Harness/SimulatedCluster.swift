@@ -35,8 +35,8 @@ final class SimulatedNode {
     var redialMilliseconds: [Int: Int64] = [:]
     /// The periods in which it was paused, or its disk hung.
     var stalls: [ClosedRange<Int64>] = []
-    /// When it last acknowledged a write of its beacon; nil if it has none.
-    var beaconMilliseconds: Int64?
+    /// When it last acknowledged a write of its beacon.
+    var beaconMilliseconds: Int64 = 0
     /// The errors that faults allow this node to log: a line must contain one of `texts`, and be logged by
     /// `untilMilliseconds`.
     var allowedErrors: [(texts: [String], untilMilliseconds: Int64)] = []
