@@ -389,7 +389,8 @@ public final class HomeDestination: RemoteDestination {
         case (.overflowed, _): batch.noteOverflow(of: part.pieces)
         case (.finished, _), (.stopping, _), (.needsScripts, _):
             let count = takeReplies(reply, for: part, of: batch, client)
-            if count > 0 { batch.refusedSinceMilliseconds = client.mustRepeatRound ? now : nil }
+            // This node's own part has no deadline, and must not use up the time of the others.
+            if count > 0 { batch.refusedSinceMilliseconds = client.mustRepeatRound && link != .loopback ? now : nil }
             if count == 0, !part.isCancelled {
                 repeatRound(of: batch, client, now: now)
                 if link == .loopback { client.roundDeadlineMilliseconds = nil }
