@@ -187,14 +187,15 @@ extension [Finding] {
         }
     }
 
-    @Test("A node that has joined an expelled one rejects writes, and the members report it") func outsider() {
-        simulate(Layout()) { cluster in
-            let members = [cluster[1], cluster[2]]
-            let expelled = cluster[3]
+    @Test("A node that has joined an expelled one rejects writes, and the members report it", arguments: [2, 3])
+    func outsider(nodeCount: Int) {
+        simulate(Layout(regions: [nodeCount])) { cluster in
+            let members = cluster.members.dropLast()
+            let expelled = cluster[nodeCount]
             cluster.expectedErrors.append("expelled")
             cluster.cutting(members.flatMap { cluster.paths($0, expelled) }) {
                 cluster.pass(milliseconds: 12_000)
-                cluster.ask(cluster[1], "A2.EXPEL 3")
+                cluster.ask(cluster[1], "A2.EXPEL \(expelled.id)")
                 let outsider = cluster.addNode(inRegion: 0)
                 cluster.cutting(members.flatMap { cluster.paths($0, outsider) }) {
                     cluster.start(outsider)
@@ -206,7 +207,7 @@ extension [Finding] {
                 cluster.expect("EXISTS lost", at: 1, gives: "0")
                 for _ in 0..<30 {
                     cluster.pass(milliseconds: 1000)
-                    let codes = cluster.findings(at: [1, 2]).map(\.code)
+                    let codes = cluster.findings(at: members.map(\.id)).map(\.code)
                     cluster.expect(codes == ["node-refused"], "the members report \(codes)")
                 }
                 for node in [outsider, expelled] {
@@ -214,7 +215,7 @@ extension [Finding] {
                     node.isMember = false
                 }
             }
-            cluster.awaitFindings([], at: [1, 2])
+            cluster.awaitFindings([], at: members.map(\.id))
         }
     }
 

@@ -58,9 +58,9 @@ extension PeerNetwork {
         }
         let heardCount = witnesses.count { witness in links.contains { $0.isEstablished && $0.peer?.replica == witness }
         }
-        // The only witness of a joiner may be the expelled node that has admitted it, so it follows the greater number.
+        // The only witness of a joiner may be the expelled node that has admitted it, so it needs more of them.
         let isJoining = members.entry(of: replica, incarnation: incarnation)?.status == .joining
-        if heardCount >= (isJoining ? removalNotices.count : 1) { endDoubt() } else { doubt(removalNotices[0]) }
+        if heardCount > (isJoining ? removalNotices.count : 0) { endDoubt() } else { doubt(removalNotices[0]) }
     }
 
     /// Whether the other replica may still count this node as a member. One that is excluded itself does not, or nodes
