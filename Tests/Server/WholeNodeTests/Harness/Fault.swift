@@ -275,7 +275,7 @@ extension SimulatedCluster {
         // stall.
         let stalls = node.stalls.filter { $0.upperBound > nowMilliseconds - Guarantees.unsyncedMillisecondsMax }
         // A slow disk makes writes wait for a few syncs, so that the last ones can be older than the crash.
-        let waitMilliseconds = 3 * Int64(node.machine.slowSync?.microseconds ?? 0) / 1000
+        let waitMilliseconds = nowMilliseconds <= node.slowSyncs.untilMilliseconds ? 3 * node.slowSyncs.milliseconds : 0
         let lastWrite = max(node.beaconMilliseconds, node.startMilliseconds, nowMilliseconds - waitMilliseconds)
         let start = (stalls.map(\.lowerBound).min() ?? lastWrite) - Guarantees.unsyncedMillisecondsMax
         guarantees.losses.append(Loss(node: node.id, excuse: .unsyncedWrites, period: start...nowMilliseconds))

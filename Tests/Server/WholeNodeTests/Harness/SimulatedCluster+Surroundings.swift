@@ -110,8 +110,11 @@ extension SimulatedCluster {
             disturbing(.halfFailure, [node]) { stalling(node) { lasting(milliseconds: milliseconds) } }
             machine.stalledPath = nil
         case .slowDisk:
-            machine.slowSync = ("/", pick([100_000, 1_500_000]))
+            let syncMilliseconds: Int64 = pick([100, 1500])
+            machine.slowSync = ("/", 1000 * Int(syncMilliseconds))
+            node.slowSyncs = (syncMilliseconds, .max)
             disturbing(.slowness, [node]) { lasting(milliseconds: milliseconds) }
+            node.slowSyncs.untilMilliseconds = nowMilliseconds + syncMilliseconds
             machine.slowSync = nil
         case .fullDisk:
             machine.disk.capacityBytes = machine.disk.usedBytes

@@ -37,6 +37,8 @@ final class SimulatedNode {
     var stalls: [ClosedRange<Int64>] = []
     /// When it last acknowledged a write of its beacon.
     var beaconMilliseconds: Int64 = 0
+    /// The duration of a sync on its slow disk, and the time by which the last of these has ended.
+    var slowSyncs: (milliseconds: Int64, untilMilliseconds: Int64) = (0, 0)
     /// The errors that faults allow this node to log: a line must contain one of `texts`, and be logged by
     /// `untilMilliseconds`.
     var allowedErrors: [(texts: [String], untilMilliseconds: Int64)] = []
