@@ -83,6 +83,14 @@ public struct FailureDetector: Sendable {
         self.incarnation = incarnation
     }
 
+    /// The detector for this node's next replica id. It remembers which peers have failed, or commands would
+    /// wait for them again.
+    public func successor(as replica: Replica, random: SeededRandom) -> FailureDetector {
+        var next = FailureDetector(own: replica, timing: timing, random: random)
+        next.peers = peers.filter { $0.replica != replica && $0.condition != .alive }
+        return next
+    }
+
     // MARK: Which peers to watch
 
     /// Sets the monitored peers. A new peer has one suspicion timeout in which to be heard.

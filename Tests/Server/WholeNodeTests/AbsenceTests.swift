@@ -22,6 +22,18 @@ import Testing
         cluster.expect(wrong == nil, "increment \(round) gives \(wrong?.leaves ?? [])")
     }
 
+    @Test("A node that takes a new replica id does not wait for a dead member again") func deadAfterNewID() {
+        simulate(Layout(consistency: "reachable")) { cluster in
+            cluster.lose(cluster[3])
+            let joiner = cluster.addNode(inRegion: 0)
+            cluster.start(joiner)
+            cluster.wait { joiner.hasLogged("this node continues as") ? nil : "the joiner keeps its replica id" }
+            cluster.awaitReady([joiner])
+            let milliseconds = cluster.milliseconds { cluster.expect("SET k v", at: joiner.id, gives: "OK") }
+            cluster.expect(milliseconds < 500, "the write takes \(milliseconds) ms")
+        }
+    }
+
     @Test("Quorums of three copies outlast the loss of three of five nodes") func losses() {
         simulate(Layout(regions: [5], copies: 3, options: ["replace-after=1"])) { cluster in
             for round in 1...2 {

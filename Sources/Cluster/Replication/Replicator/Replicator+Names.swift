@@ -25,8 +25,7 @@ extension Replicator {
         executor.enter(.goesOn(as: name))
         for partition in 0..<Slots.partitionCount { executor.switchReplica(partition, as: name) }
         node.switchReplica(as: name)
-        network.detector = FailureDetector(
-            own: name, timing: settings.timing.detector, random: SeededRandom(seed: network.random.next()))
+        network.detector = network.detector.successor(as: name, random: SeededRandom(seed: network.random.next()))
     }
 
     /// Persists the replica id before anything is written under it.
