@@ -17,7 +17,9 @@ final class BulkWorkload: ClientWorkload {
         keyCount = cluster.layout.evictionPolicy == nil ? 60 : 1000
         guard cluster.layout.evictionPolicy != nil else { return }
         let client = cluster.client(1)
+        let start = cluster.nowMilliseconds
         for number in 0..<250 { client.run([write(number)]) }
+        if cluster.layout.hasSmallLimits { cluster.guarantees.bursts.append((1, start...cluster.nowMilliseconds)) }
         // The links between regions may need seconds for these values. Waits for that, so that the writes of other
         // workloads do not queue behind them.
         if cluster.layout.regions.count > 1 { cluster.pass(milliseconds: 6000) }
