@@ -609,7 +609,10 @@ def resizing():
         leave(cluster, node)
     assert bench.poll() is None, "the load has ended before the moves"
     print("rounds of 20 exact increments:", [worker.end() for worker in workers])
-    assert pipeline(cluster.nodes[1].call, "RPUSH waited a", "WAIT 1 0") == [1, 1] and waiter.read() == [b"waited", b"a"]
+    # WAIT also counts a holder that has yet to drop the partition.
+    cluster.settle()
+    assert pipeline(cluster.nodes[1].call, "RPUSH waited a", "WAIT 1 0") == [1, 1]
+    assert waiter.read() == [b"waited", b"a"]
     report = bench.communicate()[0]
     print(report)
     assert bench.returncode == 0
