@@ -1,10 +1,10 @@
 /// A cell's patches, in stamp order. None settles while a member is unreachable, so an insert must not scan them all.
 import A2Base
 
-/// What is known about the latest patches of a cell.
+/// A cache of two properties of a cell's latest patches: they commute, and they include no pack.
 ///
 /// A peer's patch sorts before all patches that were written while it was in flight, thousands on a busy key. These
-/// facts let a merge skip them. They are derived from the patches, and so take no part in equality.
+/// stamps let a merge skip them. They are derived from the patches, and so take no part in equality.
 struct PatchFacts: Equatable, Sendable {
     /// The patches from this stamp on commute, that is, give the same value in any order.
     var firstCommuting = Stamp.distantFuture
