@@ -260,6 +260,29 @@ extension SimulatedCluster {
         }
     }
 
+    @Test(
+        "A read keeps its deadline beside a slow local write, and gets a new one only if that write outlasts it",
+        arguments: [8000, 25_000])
+    func deadlineBesideLocalPart(stallMilliseconds: Int) {
+        simulate(Layout(regions: [2], copies: 1)) { cluster in
+            let commands = [["GET", cluster.key(atHome: 2)], ["SET", cluster.key(atHome: 1), "v"]]
+            cluster.ask(cluster[2], "CLIENT PAUSE 24000 ALL")
+            var replies: [ReplyValue] = []
+            var milliseconds: Int64 = 0
+            cluster[1].machine.stalledPath = "/"
+            let join = cluster.concurrently {
+                milliseconds = cluster.milliseconds { replies = cluster.client(1).run(commands) }
+            }
+            cluster.pass(milliseconds: 4000)
+            cluster.network.resetConnections(between: 1, and: 2)
+            cluster.pass(milliseconds: stallMilliseconds - 4000)
+            cluster[1].machine.stalledPath = nil
+            join()
+            let expected = stallMilliseconds < 20_000 ? milliseconds <= 20_500 : replies[0].isNull
+            cluster.expect(expected, "the read gives \(replies[0].leaves) after \(milliseconds) ms")
+        }
+    }
+
     @Test("Without a holder, a command fails within the wait for one, and has no effect") func noHolder() {
         simulate(Layout(copies: 1)) { cluster in
             let key = cluster.key(atHome: 2)

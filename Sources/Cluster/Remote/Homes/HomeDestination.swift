@@ -389,11 +389,11 @@ public final class HomeDestination: RemoteDestination {
         case (.overflowed, _): batch.noteOverflow(of: part.pieces)
         case (.finished, _), (.stopping, _), (.needsScripts, _):
             let count = takeReplies(reply, for: part, of: batch, client)
-            // This node's own part has no deadline, and must not use up the time of the others.
-            if count > 0 { batch.refusedSinceMilliseconds = client.mustRepeatRound && link != .loopback ? now : nil }
-            if count == 0, !part.isCancelled {
-                repeatRound(of: batch, client, now: now)
-                if link == .loopback { client.roundDeadlineMilliseconds = nil }
+            if count > 0 { batch.refusedSinceMilliseconds = client.mustRepeatRound ? now : nil }
+            if count == 0, !part.isCancelled { repeatRound(of: batch, client, now: now) }
+            // This node's own part has no deadline. If it has used up all the time, the other pieces start afresh.
+            if link == .loopback, now >= client.roundDeadlineMilliseconds ?? now {
+                client.roundDeadlineMilliseconds = nil
             }
         }
         guard client.parts.isEmpty else { return }
