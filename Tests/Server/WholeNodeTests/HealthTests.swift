@@ -8,10 +8,6 @@ import Testing
 
 extension SimulatedCluster {
     /// Returns the findings that a tool would show after asking these nodes.
-    fileprivate func findings(at ids: [Int]) -> [Finding] {
-        ClusterHealth(answers: ids.map { NodeHealth.all(in: ask(self[$0], "A2.HEALTH"), of: "") }).findings
-    }
-
     /// Waits until there are exactly these codes.
     @discardableResult
     fileprivate func awaitFindings(_ codes: Set<Finding.Code>, at ids: [Int] = [1]) -> [Finding] {

@@ -15,6 +15,8 @@ enum Fault: CaseIterable, Sendable {
     case powerLoss, blackout
     /// A machine is lost with its disk, and its node is expelled.
     case expel
+    /// A node is cut off and expelled, but keeps running. A new node then reaches both sides.
+    case liveExpel
     /// A node starts again on an empty disk.
     case replace
     /// A machine is lost for good, and nobody expels its node.
@@ -58,7 +60,7 @@ enum Fault: CaseIterable, Sendable {
         .replace, .olderCopy, .rollback, .replaceInTurn, .leaveBesideJoiner, .damagedFile,
     ]
     /// Each of these faults is the most that the guarantees tolerate, so no other fault overlaps them.
-    static let exclusive: [Fault] = [.blackout, .expel, .clone, .moveDirectory, .poison] + diskLosses
+    static let exclusive: [Fault] = [.blackout, .expel, .liveExpel, .clone, .moveDirectory, .poison] + diskLosses
     /// The faults that may happen during another fault.
     static let transient = allCases.filter { !(orderly + exclusive + [.interruptedLeave, .lose]).contains($0) }
     /// The faults that `strike` may inject when a node reaches a probe in the code.
@@ -115,7 +117,7 @@ extension SimulatedCluster {
     func inject(_ fault: Fault, node wanted: Int, milliseconds: Int) {
         let free = members.filter {
             $0.busyParts.isDisjoint(with: fault.parts) && (fault != .lose || $0.region == 0)
-                && (![.leave, .interruptedLeave, .expel].contains(fault) || isDispensable($0))
+                && (![.leave, .interruptedLeave, .expel, .liveExpel].contains(fault) || isDispensable($0))
                 && (![.leave, .interruptedLeave, .leaveBesideJoiner].contains(fault) || !runsEndlessMigration($0))
         }
         guard !free.isEmpty else { return }
@@ -132,6 +134,7 @@ extension SimulatedCluster {
         case .join: join(inRegion: node.region)
         case .leave, .interruptedLeave: leave(node, losesPower: fault == .interruptedLeave)
         case .expel: expel(node, afterMilliseconds: milliseconds)
+        case .liveExpel: expelRunning(node, afterMilliseconds: milliseconds)
         case .replace: replace(node)
         case .lose: lose(node)
         case .clone: runClone(of: node, milliseconds: milliseconds)

@@ -66,7 +66,7 @@ extension Scenario {
             layout.copies = nil
             layout.hasKeyspace = false
             layout.standbyNode = dice.pick([nil, 1, 2, 2])
-        } else if [.expel, .leave, .interruptedLeave].contains(where: has), dice.chance(percent: 60) {
+        } else if [.expel, .liveExpel, .leave, .interruptedLeave].contains(where: has), dice.chance(percent: 60) {
             layout.regions[0] += max(4 - layout.regions.reduce(0, +), 0)
         }
     }
@@ -154,7 +154,7 @@ extension Scenario {
             [[Incident(.lose, at: .node(1))]]
             + faults.map {
                 [
-                    .reweigh, .leave, .interruptedLeave, .expel, .olderCopy, .rollback, .moveDirectory,
+                    .reweigh, .leave, .interruptedLeave, .expel, .liveExpel, .olderCopy, .rollback, .moveDirectory,
                     .leaveBesideJoiner, .damagedFile,
                 ]
                 .contains($0[0].fault)

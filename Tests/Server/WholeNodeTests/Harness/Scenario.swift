@@ -131,15 +131,14 @@ extension SimulatedCluster {
                 })
         }
         concurrently { [self] in
-            var servedCount = 0
+            var served: Set<Int> = []
             while isServing {
-                for node in nodes[servedCount...] {
+                for node in members where served.insert(node.id).inserted {
                     for call in node.id == layout.standbyNode ? [] : workloads.flatMap({ $0.clients(at: node) }) {
                         repeatWhileServing(at: node, pauseMilliseconds: thinkMilliseconds, call)
                     }
                     repeatWhileServing(at: node, pauseMilliseconds: 1000) { self.checkMemory(of: node) }
                 }
-                servedCount = nodes.count
                 pass(milliseconds: 200)
             }
         }

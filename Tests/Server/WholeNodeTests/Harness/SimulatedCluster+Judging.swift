@@ -117,12 +117,15 @@ extension SimulatedCluster {
         }
     }
 
+    func findings(at ids: [Int]) -> [Finding] {
+        ClusterHealth(answers: ids.map { NodeHealth.all(in: ask(self[$0], "A2.HEALTH"), of: "") }).findings
+    }
+
     /// Does what the finding quotas-denied asks of the operator: declares each node dead that it names and that has
     /// stopped for good. Returns whether there was one.
     @discardableResult
     func cureDeniedQuotas() -> Bool {
-        let health = ClusterHealth(answers: members.map { NodeHealth.all(in: ask($0, "A2.HEALTH"), of: "") })
-        let named = health.findings.filter { $0.code == "quotas-denied" }
+        let named = findings(at: members.map(\.id)).filter { $0.code == "quotas-denied" }
             .flatMap { $0.evidence.split { !$0.isNumber }.compactMap { Int($0) } }
         let stopped = nodes.filter { !$0.isMember && named.contains($0.id) }
         guard !stopped.isEmpty else { return false }
@@ -161,8 +164,7 @@ extension SimulatedCluster {
         // Workers on several nodes take the same jobs.
         if nodes.count > 1 { explained.insert("conflicts") }
         awaitInQuietEnd(milliseconds: 90_000) {
-            let health = ClusterHealth(answers: members.map { NodeHealth.all(in: ask($0, "A2.HEALTH"), of: "") })
-            let problem = health.findings.first { $0.isProblem && !explained.contains($0.code) }
+            let problem = findings(at: members.map(\.id)).first { $0.isProblem && !explained.contains($0.code) }
             // The finding asks for this once the disk has room again.
             if problem?.code == .snapshotFailed { for node in members { client(node.id).call("BGSAVE") } }
             if problem?.code == "quotas-denied" { cureDeniedQuotas() }

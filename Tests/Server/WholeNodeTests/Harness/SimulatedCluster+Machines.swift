@@ -1,4 +1,5 @@
 /// What operators do with virtual machines and volumes. The operator takes each step as soon as a2 says that it may.
+import A2Health
 import A2RESP
 import A2RESPClient
 import A2Simulator
@@ -138,6 +139,66 @@ extension SimulatedCluster {
                 }
             }
             awaitPlacement()
+        }
+    }
+
+    /// Expels a node that is cut off and still accepts writes, and starts a successor that has it among its seeds.
+    func expelRunning(_ node: SimulatedNode, afterMilliseconds milliseconds: Int) {
+        guard layout.copies != 1 else { return }
+        awaitReplication()
+        node.allowedErrors.append((["expelled"], .max))
+        changingPlacement {
+            disturbing(.crash, [node]) {
+                node.isMember = false
+                noteLoss(ofDiskOf: node)
+                isolate(node) {
+                    lasting(milliseconds: milliseconds)
+                    ask(pick(members), "A2.EXPEL \(node.id)")
+                    awaitDeparture(of: node)
+                    let keys = (0..<16).map { "unheard:\($0)" }
+                    client(node.id).run(["A2.CONSISTENCY LOCAL".words] + keys.map { ["SET", $0, "v"] })
+                    finalChecks.append { [self] in
+                        let count = ask(members[0], [["EXISTS"] + keys])[0].integer
+                        expect(count == 0, "the members have writes that node \(node.id) made after its expulsion")
+                    }
+                    join(beside: node)
+                }
+                awaitPlacement()
+            }
+        }
+    }
+
+    /// Starts a new node that races to the members and to the expelled node, which then stops. If the members refuse the
+    /// new node, it gets an empty disk. It has no clients until it is a member.
+    private func join(beside expelled: SimulatedNode) {
+        let joiner = addNode(inRegion: expelled.region)
+        joiner.isMember = false
+        joiner.options = ["peer=\(expelled.machine.host):16379"]
+        var isRefused = false
+        allowingErrors(["expelled"], on: [joiner]) {
+            let toMembers = members.flatMap { paths($0, joiner) }
+            delaying(toMembers, microseconds: pick([0, 0, 2000, 20_000])) {
+                cutting(toMembers) {
+                    start(joiner)
+                    pass(milliseconds: pick([0, 0, 20, 300, 3000]))
+                }
+                wait {
+                    isRefused = findings(at: members.map(\.id)).contains { $0.code == "node-refused" }
+                    let rows = ask(members[0], "A2.PEERS").elements ?? []
+                    return isRefused || rows.contains { $0["id"]?.integer == Int64(joiner.id) }
+                        ? nil : "node \(joiner.id) is neither admitted nor reported"
+                }
+            }
+            pass(milliseconds: pick([0, 3000]))
+            expelled.process?.losePower()
+            guard isRefused else { return }
+            joiner.process?.losePower()
+            replaceDisk(of: joiner)
+        }
+        joiner.isMember = true
+        disturbing(.shutdown, [joiner]) {
+            if isRefused { start(joiner) }
+            awaitReady([joiner])
         }
     }
 
