@@ -211,9 +211,14 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
                 request.isReadOnly = true
                 return request
             }
+            var alone = guarantees
+            alone.placements[0].regions[3] = 1
+            #expect(alone.excuse(forStaleAnswerTo: read(.reachable, after: 1)) == excuse)
+            #expect(alone.excuse(forStaleAnswerTo: read(.strong, after: 1)) == nil)
             return judge(
                 guarantees.excuse(forStaleAnswerTo:), read(.local, after: 100), read(.local, after: 101),
-                read(.local, at: 2, after: 1), read(.strong, after: 1), Story.call(.local, after: 1))
+                read(.local, at: 2, after: 1), read(.strong, after: 1), read(.reachable, after: 1),
+                Story.call(.local, after: 1))
         case .unsyncedWrites:
             return judge(
                 Story(fsync: "everysec").withLoss(excuse, of: 1, milliseconds: 2000).guarantees.excuse(forLossOf:),

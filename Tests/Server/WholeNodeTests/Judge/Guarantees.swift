@@ -246,8 +246,7 @@ struct Guarantees {
     /// The excuse, if any, for an answer from an earlier state, which lacks writes that the client made within
     /// `request.time`.
     func excuse(forStaleAnswerTo request: Request) -> Excuse? {
-        let isOutdated = olderStates.contains { $0.node == request.node && $0.period ~= request.time.upperBound }
-        if isOutdated, request.isReadOnly, request.services == [.local] { return .olderState }
+        if readsOlderState(request) { return .olderState }
         guard request.services.contains(.spread) else { return excuse(forLossOf: request) }
         let recent = disturbances.filter { $0.impairment.overlaps(request.time) }
         guard !recent.isEmpty else { return nil }
@@ -259,6 +258,18 @@ struct Guarantees {
         let used = nodes(usedFor: .spread, by: request, places, recent)
         guard let failure = recent.first(where: { $0.kind != .shutdown && $0.involves(used) }) else { return nil }
         return failure.links.isEmpty ? .failedHolder : .twoHomes
+    }
+
+    /// Whether the request reads CRDT keys on a node that is not ready after a rollback, and consults no other node.
+    private func readsOlderState(_ request: Request) -> Bool {
+        let end = request.time.upperBound
+        guard request.isReadOnly, olderStates.contains(where: { $0.node == request.node && $0.period ~= end }) else {
+            return false
+        }
+        let isAlone = placements(during: end...end).allSatisfy { place in
+            place.regions.values.count { $0 == place.regions[request.node] } == 1
+        }
+        return request.services.allSatisfy { $0 == .local || isAlone && [.spread, .quorum, .reachable].contains($0) }
     }
 
     /// The excuse, if any, for a read that misses another client's write that is older than
