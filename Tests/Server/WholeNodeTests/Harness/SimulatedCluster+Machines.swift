@@ -78,8 +78,14 @@ extension SimulatedCluster {
                     let since = nowMilliseconds
                     guarantees.olderStates.append((node.id, since...Int64.max))
                     start(node)
+                    // `awaitReady` polls ever more slowly, and would let the excuse outlast its cause.
+                    let watcher = concurrently { [self] in
+                        let client = client(node.id)
+                        while client.call("A2.READY").isError { pass(milliseconds: 10) }
+                        guarantees.olderStates[index].period = since...nowMilliseconds
+                    }
                     awaitReady([node])
-                    guarantees.olderStates[index].period = since...nowMilliseconds
+                    watcher()
                 }
                 awaitPlacement()
             }
