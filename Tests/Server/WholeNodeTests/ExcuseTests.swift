@@ -59,6 +59,20 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         #expect(verdicts.outside == verdicts.outside.map { _ in nil })
     }
 
+    @Test("Only a recent stall, or a slow disk that has held up the writes, moves the seconds that a crash may lose")
+    func unsyncedPeriod() {
+        func start(lastWrite: Int64 = 0, stalls: [ClosedRange<Int64>] = [], syncMilliseconds: Int64 = 0) -> Int64 {
+            Guarantees.unsyncedPeriod(
+                crash: 100_000, lastKnownWrite: lastWrite, stalls: stalls, slowSyncMilliseconds: syncMilliseconds
+            ).lowerBound
+        }
+        #expect(start() == 98_000)
+        #expect(start(stalls: [90_000...98_000]) == 98_000)
+        #expect(start(stalls: [90_000...98_001]) == 88_000)
+        #expect(start(lastWrite: 99_000, syncMilliseconds: 1500) == 97_000)
+        #expect(start(syncMilliseconds: 1500) == 93_500)
+    }
+
     @Test("A node depends on the holders of other regions only while it catches up after a network partition")
     func standIns() {
         var story = Story(copies: 1).with(.cutLinks, links: [Link(3, 1), Link(3, 2)])

@@ -274,14 +274,11 @@ extension SimulatedCluster {
 
     func noteLoss(ofProcessOf node: SimulatedNode) {
         guard layout.fsync != "always" else { return }
-        // The window of unsynced writes ends where a recent stall began, because the node could not sync during the
-        // stall.
-        let stalls = node.stalls.filter { $0.upperBound > nowMilliseconds - Guarantees.unsyncedMillisecondsMax }
-        // A slow disk makes writes wait for a few syncs, so that the last ones can be older than the crash.
-        let waitMilliseconds = nowMilliseconds <= node.slowSyncs.untilMilliseconds ? 3 * node.slowSyncs.milliseconds : 0
-        let lastWrite = max(node.beaconMilliseconds, node.startMilliseconds, nowMilliseconds - waitMilliseconds)
-        let start = (stalls.map(\.lowerBound).min() ?? lastWrite) - Guarantees.unsyncedMillisecondsMax
-        guarantees.losses.append(Loss(node: node.id, excuse: .unsyncedWrites, period: start...nowMilliseconds))
+        let period = Guarantees.unsyncedPeriod(
+            crash: nowMilliseconds, lastKnownWrite: max(node.beaconMilliseconds, node.startMilliseconds),
+            stalls: node.stalls,
+            slowSyncMilliseconds: nowMilliseconds <= node.slowSyncs.untilMilliseconds ? node.slowSyncs.milliseconds : 0)
+        guarantees.losses.append(Loss(node: node.id, excuse: .unsyncedWrites, period: period))
     }
 
     /// Runs `body`, which must keep the node from syncing, and records that period in `node.stalls`.

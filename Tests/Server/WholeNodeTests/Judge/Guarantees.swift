@@ -319,6 +319,17 @@ struct Guarantees {
 
     // MARK: Losses
 
+    /// The times of the writes that a crash may lose with everysec: the node's last two seconds of writes.
+    static func unsyncedPeriod(
+        crash: Int64, lastKnownWrite: Int64, stalls: [ClosedRange<Int64>], slowSyncMilliseconds: Int64
+    ) -> ClosedRange<Int64> {
+        // These seconds end where a recent stall began, because the node could not sync during the stall.
+        let stall = stalls.filter { $0.upperBound > crash - unsyncedMillisecondsMax }.map(\.lowerBound).min()
+        // A slow disk makes writes wait for a few syncs, so that the last ones can be older than the crash.
+        let lastWrite = max(lastKnownWrite, crash - 3 * slowSyncMilliseconds)
+        return (stall ?? lastWrite) - unsyncedMillisecondsMax...crash
+    }
+
     /// The excuse, if any, for the loss of this acknowledged write in a crash or with a lost machine.
     func excuse(forLossOf write: Request) -> Excuse? {
         guard write.services != [.strong], case let near = losses.filter({ $0.period.overlaps(write.time) }),
