@@ -202,9 +202,11 @@ extension SimulatedCluster {
             replaceDisk(of: joiner)
         }
         joiner.isMember = true
-        disturbing(.shutdown, [joiner]) {
-            if isRefused { start(joiner) }
-            awaitReady([joiner])
+        changingPlacement {
+            disturbing(.shutdown, [joiner]) {
+                if isRefused { start(joiner) }
+                awaitReady([joiner])
+            }
         }
     }
 
