@@ -100,6 +100,28 @@ import Testing
         }
     }
 
+    @Test("A rate whose tokens an expelled home has spent admits again after one window, and no sooner")
+    func rateOfExpelledHome() {
+        simulate(Layout(copies: 2)) { cluster in
+            let keys = (0..<12).map { "quota\($0)" }
+            func take(_ key: String) -> Bool { cluster.ask(cluster[1], "QUOTATAKE 1 \(key)").leaves.first == "0" }
+            for key in keys { cluster.ask(cluster[1], "QUOTASET \(key) 4 20") }
+            cluster.pass(milliseconds: 500)
+            let start = cluster.nowMilliseconds
+            for key in keys { cluster.expect((0..<4).allSatisfy { _ in take(key) }, "\(key) lacks tokens") }
+            cluster.stop(cluster[3])
+            cluster[3].isMember = false
+            cluster.ask(cluster[1], "A2.EXPEL 3 DEAD")
+            let expulsion = cluster.nowMilliseconds
+            while cluster.nowMilliseconds < start + 19_000 {
+                cluster.expect(!keys.contains(where: take), "a token is spent twice in one window")
+                cluster.pass(milliseconds: 500)
+            }
+            cluster.pass(milliseconds: Int(expulsion + 22_000 - cluster.nowMilliseconds))
+            for key in keys { cluster.expect(take(key), "\(key) still admits nothing") }
+        }
+    }
+
     @Test("Quotas move with their partitions, and lose no token") func quotas() {
         simulate(Layout(copies: 2)) { cluster in
             let keys = (0..<12).map { "quota\($0)" }

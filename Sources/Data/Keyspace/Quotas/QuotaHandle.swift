@@ -146,8 +146,12 @@ public struct QuotaHandle {
     /// The bookings of nodes that have dropped the partition; empty for a budget, and unless the data is spread.
     private func formerBookings(_ ledger: QuotaLedger, _ roster: QuotaRoster) -> [QuotaBooking] {
         guard roster.arrivals != nil, rule.kind != .budget else { return [] }
+        let partition = Slots.partition(of: key.name)
         return ledger.bookings.filter { node, _ in
-            !roster.members.contains { $0.owner.node == node && $0.retirement?.millisecondsLeft(rule, now) != 0 }
+            guard let member = roster.members.first(where: { $0.owner.node == node }) else { return true }
+            // The rest of a retired holder covers all its spending. That of a lost directory does not, because its
+            // node may have held the partition again since.
+            return !member.copies.held.contains(partition) && member.retirement?.millisecondsLeft(rule, now) == 0
         }.map(\.booking)
     }
 
