@@ -35,6 +35,32 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("The lag of a dead voter counts the entries that it lacks, also after a change of the owner")
+    func lagOfDeadVoter() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            func write(count: Int) { for _ in 0..<count { cluster.ask(cluster[2], "INCR s:count") } }
+            func expectLag(_ range: ClosedRange<Int64>) {
+                cluster.pass(milliseconds: 2000)
+                let voters = cluster.ask(cluster[2], "A2.KEYSPACE INFO s")["voters"]?.elements ?? []
+                let lag = voters.first { $0["node"]?.integer == 1 }?["lag"]?.integer ?? -1
+                cluster.expect(range ~= lag, "the lag is \(lag), not in \(range)")
+            }
+            cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
+            write(count: 200)
+            expectLag(0...0)
+            cluster.crash([cluster[1]], losesPower: false) {
+                cluster.ask(cluster[2], "GET s:count")
+                write(count: 50)
+                expectLag(50...60)
+                for owner in [2, 3] {
+                    cluster.ask(cluster[2], "A2.KEYSPACE OWNER s \(owner)")
+                    expectLag(50...70)
+                }
+            }
+            expectLag(0...0)
+        }
+    }
+
     @Test("A command that has not started when its node stops may be sent again") func stoppedBeforeStart() {
         simulate(Layout(hasKeyspace: true, options: ["strong-timeout=20000"])) { cluster in
             cluster.ask(cluster[2], "A2.KEYSPACE OWNER s 2")

@@ -59,7 +59,7 @@ extension Participant {
         // No other node's snapshot may replace the log of an owner.
         if draft.isReceiving { draft.abandon() }
         for item in candidacy?.olderSlots ?? [] { log.append(item) }
-        role = .owner(Tenure(log))
+        role = .owner(Tenure(log, formerVoters: view.latest?.report.voters ?? []))
         if log.configuration.next != nil { probe("a new owner inherits a joint configuration") }
         if !log.isVoter { probe("a new owner is not a voter") }
         takeoverCount += 1

@@ -14,9 +14,12 @@ final class Tenure {
     var reportDueMilliseconds = Int64.min
     private let log: VoterLog
     private var activeMilliseconds: Int64
+    /// The voters in the last report of an earlier owner.
+    private let formerVoters: [KeyspaceStatus.VoterStatus]
 
-    init(_ log: VoterLog) {
+    init(_ log: VoterLog, formerVoters: [KeyspaceStatus.VoterStatus] = []) {
         self.log = log
+        self.formerVoters = formerVoters
         activeMilliseconds = log.context.now
         ownership = Ownership(log)
         changes = VoterChanges(log, ownership)
@@ -60,11 +63,21 @@ final class Tenure {
             && (changes.balance() || handOver.balance())
     }
 
+    /// The committed entries that the voter lacks. One that has not answered this owner lacks all entries of this
+    /// tenure, and is presumed to lack those that it lacked before.
+    private func lagEntries(of voter: Voter) -> Int {
+        if voter.id == log.id { return max(log.commit - log.durableIndex, 0) }
+        guard ownership.follower(voter.node)?.voter == nil else {
+            return max(log.commit - (ownership.follower(of: voter)?.matched ?? 0), 0)
+        }
+        let former = formerVoters.first { $0.voter.id == voter.id }?.lagEntries ?? 0
+        return min(max(log.commit + 1 - ownership.barrierIndex, 0) + former, log.commit)
+    }
+
     func report(isServing: Bool) -> OwnerReport {
         func status(of voter: Voter) -> KeyspaceStatus.VoterStatus {
-            let matched = voter.id == log.id ? log.durableIndex : ownership.follower(of: voter)?.matched ?? 0
-            return KeyspaceStatus.VoterStatus(
-                voter: voter, lagEntries: max(log.commit - matched, 0), isResponsive: ownership.isResponsive(voter))
+            KeyspaceStatus.VoterStatus(
+                voter: voter, lagEntries: lagEntries(of: voter), isResponsive: ownership.isResponsive(voter))
         }
         var report = OwnerReport(
             ballot: ownership.ballot, service: isServing ? serviceCount : nil, commit: log.commit,
