@@ -76,33 +76,37 @@ public struct BackupTimeline {
             .sorted {
                 ($0.sequence, $0.fromUnixMilliseconds, $0.node) < ($1.sequence, $1.fromUnixMilliseconds, $1.node)
             }
-        for later in self.backups.sorted(by: { $0.fromUnixMilliseconds < $1.fromUnixMilliseconds })
+        let byID = Dictionary(grouping: self.backups, by: \.id)
+        let dated = self.backups.map { (backup: $0, start: Self.startUnixMilliseconds(of: $0, among: byID)) }
+        let byNode = Dictionary(grouping: dated, by: \.backup.node)
+        for (later, start) in dated.sorted(by: { $0.backup.fromUnixMilliseconds < $1.backup.fromUnixMilliseconds })
         where !forks.contains(where: { $0.later.node == later.node }) {
-            let start = startUnixMilliseconds(of: later)
             // A rival is a backup of the same node that began first and was still being sent after this one began, by
             // more than the clocks can explain. It does not count if one of the two continues the other.
-            let rival = self.backups.first { earlier in
-                earlier.node == later.node && earlier.id != later.id && earlier.sequence + later.sequence > 0
-                    && earlier.untilUnixMilliseconds - start > Self.uncertainty(of: earlier, later)
-                    && startUnixMilliseconds(of: earlier) <= start
+            let rival = byNode[later.node]?.first { earlier, earlierStart in
+                earlierStart <= start && earlier.untilUnixMilliseconds - start > Self.uncertainty(of: earlier, later)
+                    && earlier.id != later.id && earlier.sequence + later.sequence > 0
                     && !earlier.precedes(later.predecessor) && !branch(from: earlier.id).contains(later.id)
                     && !branch(from: later.id).contains(earlier.id)
             }
-            if let rival { forks.append(BackupFork(earlier: rival, later: later)) }
+            if let rival { forks.append(BackupFork(earlier: rival.backup, later: later)) }
         }
     }
 
     /// The start of a backup, corrected to be no earlier than that of its predecessor: a process that starts with its
     /// clock behind dates its backup too early.
-    private func startUnixMilliseconds(of backup: BackupIndex) -> Int64 {
-        guard let earliest = backups.first(where: { $0.precedes(backup.predecessor) })?.fromUnixMilliseconds,
+    private static func startUnixMilliseconds(of backup: BackupIndex, among byID: [String: [BackupIndex]]) -> Int64 {
+        let named = backup.predecessor.flatMap { byID[$0.id] } ?? []
+        guard let earliest = named.first(where: { $0.precedes(backup.predecessor) })?.fromUnixMilliseconds,
             earliest <= backup.untilUnixMilliseconds
         else { return backup.fromUnixMilliseconds }
         return max(backup.fromUnixMilliseconds, earliest)
     }
 
     private static func uncertainty(of earlier: BackupIndex, _ later: BackupIndex) -> Int64 {
-        [earlier.scopes.last, later.scopes.first].compactMap { $0?.scope.uncertaintyMilliseconds }.max() ?? 0
+        max(
+            earlier.scopes.last?.scope.uncertaintyMilliseconds ?? 0,
+            later.scopes.first?.scope.uncertaintyMilliseconds ?? 0)
     }
 
     /// The ids of a backup, and of all that its data directory has sent after it.

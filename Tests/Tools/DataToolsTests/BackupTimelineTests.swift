@@ -1,6 +1,7 @@
 /// Which times a set of backups can restore, and what retention may delete.
 import A2Backup
 import A2Base
+import A2TestSupport
 import Testing
 
 @Suite struct BackupTimelineTests {
@@ -35,6 +36,19 @@ import Testing
         #expect(timeline.dispensable(before: 800).map(\.id) == oldest.map(\.id))
         #expect(timeline.dispensable(before: 8).isEmpty)
         #expect(BackupTimeline(backups(of: 1, from: 0, until: 5)).dispensable(before: 800).isEmpty)
+    }
+
+    @Test("A month of hourly backups is searched for forks within seconds") func manyBackups() {
+        var all: [BackupIndex] = []
+        for hour in 0..<720 {
+            for var backup in backups(of: 1, 2, 3, from: 100 * Int64(hour), until: 100 * Int64(hour) + 100) {
+                backup.sequence = numericCast(hour + 1)
+                if hour > 0 { backup.predecessor = BackupPosition(id: all[all.count - 3].id, shipmentCount: 0) }
+                all.append(backup)
+            }
+        }
+        let duration = ContinuousClock().measure { #expect(BackupTimeline(all).forks.isEmpty) }
+        #expect(isTimely(duration < .seconds(5)))
     }
 
     @Test("A backup that is dated too early is no rival of one from a former disk") func misdated() {
