@@ -40,7 +40,7 @@ struct PlacementCommandsTests {
         #expect(harness("A2.PLACEMENT", "\(missing)").contains("$9 waits-for $11 free memory"))
         #expect(harness("A2.PLACEMENT").contains("$10 partitions *256 "))
         for wrong in ["256", "-1", "x"] { #expect(harness("A2.PLACEMENT", wrong).hasPrefix("-ERR")) }
-        #expect(harness("A2.READY").hasPrefix("-LOADING"))
+        #expect(harness("A2.READY").hasPrefix("-LOADING This node has no memory for some of its partitions"))
         harness.node.cluster.withLock { $0.hasServedPlan = true }
         #expect(harness("A2.READY") == "+OK")
     }

@@ -220,7 +220,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
                 .warning,
                 "this node uses 80% of maxmemory or more for data that it cannot evict, "
                     + "so it does not take \(lacking) of its planned partitions. "
-                    + "Their present holders keep them: raise maxmemory, lower this node's weight, or add a node")
+                    + "Their present holders keep them: raise maxmemory, give this node a larger tier, lower its "
+                    + "weight, or add a node")
         }
         waits = new
         isViewOutdated = true

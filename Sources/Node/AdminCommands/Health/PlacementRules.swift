@@ -60,7 +60,7 @@ let placementRules: [FindingRule] = [
     FindingRule(
         code: "moves-without-memory", severity: .warning,
         meaning: "The node has no memory for partitions that the plan gives it.",
-        nextStep: "raise its maxmemory, lower its weight, or add a node"
+        nextStep: "raise its maxmemory, give it a larger tier, lower its weight, or add a node"
     ) { facts in
         let count = facts.placement?.waits.count { $0.reason == .memory } ?? 0
         return .when(count > 0, "it has no memory for " + countText(count, "planned partition"))

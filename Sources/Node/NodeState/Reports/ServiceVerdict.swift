@@ -165,6 +165,10 @@ extension Node {
             return "LOADING This node is recovering the strong keyspaces of its snapshot; see A2.KEYSPACE LIST"
         }
         guard cluster.holdings.isSpread, !report.hasServedPlan, !report.isDraining else { return nil }
+        if cluster.holdings.view.waits.contains(where: { $0.reason == .memory }) {
+            return "LOADING This node has no memory for some of its partitions; raise its maxmemory, give it a larger "
+                + "tier, or lower its weight"
+        }
         return "LOADING This node is taking its partitions; see A2.PLACEMENT"
     }
 }
