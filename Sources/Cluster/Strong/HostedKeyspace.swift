@@ -40,6 +40,8 @@ final class HostedKeyspace {
     /// A log time, and a monotonic time at which the log had at least reached it. It is a lower bound, because an entry
     /// is applied after it is written.
     private var reached: (timeMilliseconds: Int64, steadyMilliseconds: Int64)?
+    /// The state's offset to Unix time, and a monotonic time since which it has not changed.
+    private var knownOffset: (milliseconds: Int64, sinceSteadyMilliseconds: Int64)?
     private var voterNodes: [UInt8] = []
     var outputs: [ConsensusInput] = []
 
@@ -90,11 +92,19 @@ final class HostedKeyspace {
         reached = (state.timeMilliseconds, steady)
     }
 
+    /// The log's time by the last agreement of the clocks; nil if a clock may have been set since. `reached` is no
+    /// substitute: after a restart, it lags by as long as the log had been idle.
+    private func agreedTimeMilliseconds(at now: Moment) -> Int64? {
+        guard let (offset, since) = knownOffset else { return nil }
+        return peerClocks?.agreedUnixMilliseconds(at: now, readAfter: since).map { $0 + offset }
+    }
+
     func follow(_ order: RunnerOrder, _ now: Moment, snapshotBucketsMax: Int) throws(ReplayFailure) {
         let steady = now.monotonicMilliseconds
         noteActivity(at: steady)
         runner.context.pointee.audience.events = []
         try state.follow(order, runner.context)
+        if knownOffset?.milliseconds != state.offsetMilliseconds { knownOffset = (state.offsetMilliseconds, steady) }
         switch order {
         case .reset, .close: break
         case .finishLoading: reached = (state.timeMilliseconds, steady)
@@ -107,8 +117,8 @@ final class HostedKeyspace {
         case .serve(let ballot):
             // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next sweep.
             isUpkeepBehind = maintainAsFollower()
-            let clock = LogClock(
-                after: timeMilliseconds(at: steady), offsetMilliseconds: state.offsetMilliseconds, now, peerClocks)
+            let start = max(timeMilliseconds(at: steady), agreedTimeMilliseconds(at: now) ?? 0)
+            let clock = LogClock(after: start, offsetMilliseconds: state.offsetMilliseconds, now, peerClocks)
             role = .owner(KeyspaceOwner(ballot: ballot, state: state, scope: scope, clock: clock, runner: runner))
             reportedSummary = nil
         case .stop:

@@ -22,6 +22,8 @@ public struct PeerClocks: Sendable {
     /// The readings of the last `confirmationMilliseconds`, and the last earlier one for each number of peers; oldest
     /// first.
     private var readings: [Reading] = []
+    /// The latest reading at which most clocks agreed, with each other and with the recent readings.
+    private var agreement: Reading?
     private var quorum = 1
 
     /// Readings that are closer together are kept as one.
@@ -35,17 +37,27 @@ public struct PeerClocks: Sendable {
         earliest = clocks.map(\.lowerBound).sorted()
         latest = clocks.map(\.upperBound).sorted()
         if isEmpty { return }
+        addReading(at: now)
+        let steady = now.monotonicMilliseconds
+        let time = confirmedUnixMilliseconds(at: now)
+        if medianUnixMilliseconds(at: now).upperBound - time < LogClock.stepMilliseconds {
+            agreement = Reading(steadyMilliseconds: steady, peerCount: clocks.count, leadMilliseconds: time - steady)
+        }
+    }
+
+    private mutating func addReading(at now: Moment) {
         let steady = now.monotonicMilliseconds
         // A reading only rules out later times, so it takes the latest time that each clock may show. The earliest one
         // is seconds behind after a pause. A new owner would start there, and then jump ahead and shorten the new TTLs.
-        let lead = clock(atPlace: latest.count / 2, among: latest, at: now) - steady
-        if let last = readings.last, last.peerCount == clocks.count,
+        // For the same reason it takes the later of two middle clocks, either of which may be the wrong one.
+        let lead = medianUnixMilliseconds(at: now).upperBound - steady
+        if let last = readings.last, last.peerCount == latest.count,
             steady - last.steadyMilliseconds < Self.readingMilliseconds
         {
             readings[readings.count - 1].leadMilliseconds = min(last.leadMilliseconds, lead)
             return
         }
-        readings.append(Reading(steadyMilliseconds: steady, peerCount: clocks.count, leadMilliseconds: lead))
+        readings.append(Reading(steadyMilliseconds: steady, peerCount: latest.count, leadMilliseconds: lead))
         let old = readings.filter { steady - $0.steadyMilliseconds > LogClock.confirmationMilliseconds }
         readings.removeAll { reading in
             old.contains { $0.steadyMilliseconds > reading.steadyMilliseconds && $0.peerCount >= reading.peerCount }
@@ -78,6 +90,17 @@ public struct PeerClocks: Sendable {
             if now.monotonicMilliseconds - reading.steadyMilliseconds > LogClock.confirmationMilliseconds { break }
         }
         return time
+    }
+
+    /// The time on which most clocks last agreed, continued with the monotonic clock. It decides at an election at which
+    /// only a right and a wrong clock are left.
+    ///
+    /// Nil unless every clock of that agreement was read after the monotonic time `steady`.
+    func agreedUnixMilliseconds(at now: Moment, readAfter steady: Int64) -> Int64? {
+        guard let agreement, agreement.peerCount + 1 >= quorum,
+            agreement.steadyMilliseconds - steady > LogClock.confirmationMilliseconds
+        else { return nil }
+        return now.monotonicMilliseconds + agreement.leadMilliseconds
     }
 
     /// The bounds of the median of these clocks and this node's. Of an even number, they span the two in the middle.

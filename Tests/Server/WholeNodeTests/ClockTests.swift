@@ -242,6 +242,61 @@ import Testing
         }
     }
 
+    @Test("An election beside a slow clock changes no TTL, although the log has been idle since before a restart")
+    func electionAfterIdleRestart() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            var ends: [String: Int64] = [:]
+            func lock(_ key: String) {
+                cluster.ask(cluster[2], "SET \(key) me PX 600000")
+                ends[key] = cluster.nowMilliseconds + 600_000
+            }
+            func checkLocks() {
+                for (key, end) in ends {
+                    let error = (cluster.ask(cluster[2], "PTTL \(key)").integer ?? 0) - (end - cluster.nowMilliseconds)
+                    cluster.expect(abs(error) < 500, "the TTL of \(key) is off by \(error) ms")
+                }
+            }
+            cluster.expectedErrors.append("this node's clock")
+            cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
+            lock("s:old")
+            cluster.pass(milliseconds: 20_000)
+            for node in [2, 3] { cluster.restart(cluster[node]) }
+            cluster.pass(milliseconds: 6000)
+            cluster[3].machine.wallOffsetMilliseconds -= 3_600_000
+            cluster.crash([cluster[1]], losesPower: false) {
+                cluster.pass(milliseconds: 8000)
+                cluster.ask(cluster[2], "GET s:old")
+                lock("s:new")
+                checkLocks()
+            }
+            cluster.pass(milliseconds: 8000)
+            checkLocks()
+            cluster[3].machine.wallOffsetMilliseconds += 3_600_000
+        }
+    }
+
+    @Test("A new owner whose clock is slow follows the majority, although it has just heard only one other clock")
+    func electionAfterTie() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("this node's clock")
+            cluster.ask(cluster[2], "A2.KEYSPACE OWNER s 2")
+            cluster.ask(cluster[2], "SET s:lock me PX 600000")
+            let end = cluster.nowMilliseconds + 600_000
+            cluster.pass(milliseconds: 20_000)
+            cluster.stop(cluster[1])
+            cluster[1].machine.wallOffsetMilliseconds -= 3_600_000
+            cluster.stop(cluster[3])
+            cluster.start(cluster[1])
+            cluster.pass(milliseconds: 6000)
+            cluster.start(cluster[3])
+            cluster.pass(milliseconds: 1000)
+            cluster.ask(cluster[2], "A2.KEYSPACE OWNER s 1")
+            let error = (cluster.ask(cluster[2], "PTTL s:lock").integer ?? 0) - (end - cluster.nowMilliseconds)
+            cluster.expect(abs(error) < 500, "the TTL is off by \(error) ms")
+            cluster[1].machine.wallOffsetMilliseconds += 3_600_000
+        }
+    }
+
     @Test("A write with the consistency reachable does not wait for a holder whose clock is far behind")
     func reachableBesideSlowClock() {
         simulate(Layout(consistency: "reachable")) { cluster in
