@@ -155,6 +155,10 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         case .halfFailure:
             return judge(
                 Story().with(.halfFailure, [1]), Story.call(.strong, after: 5000), Story.call(.strong, after: 5001))
+        case .hungDiskDuringMoves:
+            var story = Story().with(.halfFailure, [1])
+            story.guarantees.placements[0].held = [:]
+            return judge(story, Story.call(.strong, after: 7000), Story.call(.strong, after: 7001))
         case .brokenLink:
             return judge(
                 Story().with(.cutLinks, links: [Link(3, 1)]), Story.call(.spread, after: 3001),

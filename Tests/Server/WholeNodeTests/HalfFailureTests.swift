@@ -62,6 +62,23 @@ extension SimulatedCluster {
         }
     }
 
+    @Test(
+        "A disk that hangs just before the member table changes costs seven seconds",
+        arguments: ["local", "reachable"], [500, 1900])
+    func hungDiskDuringMoves(consistency: String, delayMilliseconds: Int) {
+        simulate(Layout(regions: [4], copies: 2, consistency: consistency, hasKeyspace: true)) { cluster in
+            let outage = cluster.outageMilliseconds(at: [1, 2]) {
+                cluster[3].machine.stalledPath = "/"
+                cluster.pass(milliseconds: delayMilliseconds)
+                cluster.ask(cluster[4], "CONFIG SET weight 101")
+                cluster.pass(milliseconds: 12_000)
+            }
+            cluster[3].machine.stalledPath = nil
+            cluster.expect(outage <= Guarantees.hungDiskDuringMovesMilliseconds, "the outage takes \(outage) ms")
+            cluster.awaitReady([cluster[3]])
+        }
+    }
+
     @Test("A node answers new probes whichever loop hangs in a sync", arguments: [0, 1]) func hungLoop(loop: Int) {
         simulate(Layout(options: ["threads=2"])) { cluster in
             // New connections go to the loop that has fewer.

@@ -403,6 +403,8 @@ extension SimulatedCluster {
                 node.process?.losePower()
                 noteLoss(ofDiskOf: node)
                 replaceDisk(of: node)
+                node.wasReplacedBesideDeadMember = !lostNodes.isEmpty
+                if members.allSatisfy(\.wasReplacedBesideDeadMember) { guarantees.hasReplacedAllSurvivors = true }
                 start(node)
                 awaitReady([node])
                 awaitPlacement()

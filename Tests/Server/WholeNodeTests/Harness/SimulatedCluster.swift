@@ -44,6 +44,7 @@ final class SimulatedNode {
     var allowedErrors: [(texts: [String], untilMilliseconds: Int64)] = []
     /// How often its process has met a clone that has written. It counts each such contact as a fork.
     var forksOfClones: Int64 = 0
+    var wasReplacedBesideDeadMember = false
     /// For a clone, the node whose disk and configuration it has copied; nil for other nodes.
     var original: SimulatedNode?
     /// The log lines of all processes that this node has run.

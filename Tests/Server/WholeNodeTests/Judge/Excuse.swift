@@ -6,7 +6,7 @@ enum Excuse: String, CaseIterable, Sendable {
     // Errors and delays.
     case failedNode, onlyCopyOrVote, takeover, halfFailure, brokenLink, returningLink, slowness, memoryLimit
     case noCopy, noQuorum, secondLostCopy, unnoticedFailure, recovery, eviction, undecidedSwitch, stuckMigration,
-        everyMember
+        everyMember, hungDiskDuringMoves
     // Stale answers.
     case failedHolder, twoHomes, recentWrite, olderState
     // Losses.
@@ -23,6 +23,8 @@ enum Excuse: String, CaseIterable, Sendable {
             "Spread keys, quorum commands and strong keys work again within 15 seconds and without an operator, if they have a copy or a vote to spare."
         case .halfFailure:
             "The clients of the other nodes are served normally again within five seconds, if there is a copy or a vote to spare."
+        case .hungDiskDuringMoves:
+            "A disk that hangs while members or partitions are changing can cost them seven seconds"
         case .brokenLink: "A third member carries it within three seconds."
         case .returningLink: "A write that is on its way when the link breaks, or when it returns, gets UNCERTAIN."
         case .slowness: "The commands that need that disk or link run at its pace, and can fail."

@@ -7,6 +7,7 @@ import A2Base
 struct Guarantees {
     static let takeoverMilliseconds: Int64 = 15_000
     static let halfFailureMilliseconds: Int64 = 5000
+    static let hungDiskDuringMovesMilliseconds: Int64 = 7000
     static let tunnelMilliseconds: Int64 = 3000
     /// How long a broken link may take to return: the longest pause between two dials, plus a handshake.
     static let redialMilliseconds: Int64 = 6000
@@ -35,6 +36,8 @@ struct Guarantees {
     /// Whether a node has loaded its data in a hurried replacement or leave, in which the operator takes each step as
     /// soon as a2 allows it.
     var hasReplacedInHurry = false
+    /// Whether all running members have been replaced since another one died, whose backups know none of their keys.
+    var hasReplacedAllSurvivors = false
 
     init(_ layout: Layout) { self.layout = layout }
 
@@ -182,7 +185,10 @@ struct Guarantees {
         case .shutdown: return nil
         case .slowness: return .slowness
         case .memoryLimit: return .memoryLimit
-        case .halfFailure where all.count == 1: return now - start <= Self.halfFailureMilliseconds ? .halfFailure : nil
+        case .halfFailure where all.count == 1:
+            if now - start <= Self.halfFailureMilliseconds { return .halfFailure }
+            let isDuringMoves = disturbance.links.isEmpty && places.contains(where: \.held.isEmpty)
+            return isDuringMoves && now - start <= Self.hungDiskDuringMovesMilliseconds ? .hungDiskDuringMoves : nil
         case .cutLinks where isBridged && all.count == 1:
             // A call that was on its way ends when the silence has closed its link.
             let hasBegunInTime = time.lowerBound - start <= Self.tunnelMilliseconds
@@ -347,7 +353,9 @@ struct Guarantees {
 
     // MARK: Restores
 
-    var excuseForUnknownSigner: Excuse? { layout.hasSecret && hasReplacedInHurry ? .unknownSigner : nil }
+    var excuseForUnknownSigner: Excuse? {
+        layout.hasSecret && (hasReplacedInHurry || hasReplacedAllSurvivors) ? .unknownSigner : nil
+    }
 
     /// Whether backups may have wrong times. With fewer than three clocks, a process dates its backups for ten minutes
     /// by the time that it read in its first seconds.
