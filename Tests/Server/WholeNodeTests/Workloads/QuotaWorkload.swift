@@ -37,14 +37,20 @@ final class QuotaWorkload: ClientWorkload {
     }
 
     /// Checks that each rate with a window of at most 12 seconds admits a call at every member, within the recovery
-    /// time plus that window. If a stopped node holds the tokens, a finding must name it in that time, and the time
-    /// begins again after the cure.
+    /// time plus that window. If a stopped node holds the tokens, a finding must name it within the recovery
+    /// time after the first denial, and the time begins again after the cure.
     func finish() {
         var start = cluster.nowMilliseconds
         for node in cluster.members {
             let client = JudgedClient([cluster.layout.crdtService], at: node, of: name, on: cluster)
             for key in admissions.indices where (1...12).contains(Self.windowSeconds[key]) {
+                let firstDenial = cluster.nowMilliseconds
                 if admits(key, client, recoveringSince: start) { continue }
+                // Only denials raise the finding, and the keys before this one may have used most of the time.
+                while cluster.nowMilliseconds < firstDenial + Guarantees.recoveryMilliseconds {
+                    take(from: key, client)
+                    cluster.pass(milliseconds: 500)
+                }
                 guard cluster.cureDeniedQuotas() else {
                     return cluster.expect(
                         false, "quota\(key) admits nothing on node \(node.id), and no finding says why")
