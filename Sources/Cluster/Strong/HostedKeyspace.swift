@@ -92,11 +92,10 @@ final class HostedKeyspace {
         reached = (state.timeMilliseconds, steady)
     }
 
-    /// The log's time by the last agreement of the clocks; nil if a clock may have been set since. `reached` is no
+    /// The Unix time by the last agreement of the clocks; nil if a clock may have been set since. `reached` is no
     /// substitute: after a restart, it lags by as long as the log had been idle.
-    private func agreedTimeMilliseconds(at now: Moment) -> Int64? {
-        guard let (offset, since) = knownOffset else { return nil }
-        return peerClocks?.agreedUnixMilliseconds(at: now, readAfter: since).map { $0 + offset }
+    private func agreedUnixMilliseconds(at now: Moment) -> Int64? {
+        knownOffset.flatMap { peerClocks?.agreedUnixMilliseconds(at: now, readAfter: $0.sinceSteadyMilliseconds) }
     }
 
     func follow(_ order: RunnerOrder, _ now: Moment, snapshotBucketsMax: Int) throws(ReplayFailure) {
@@ -104,12 +103,15 @@ final class HostedKeyspace {
         noteActivity(at: steady)
         runner.context.pointee.audience.events = []
         try state.follow(order, runner.context)
-        if knownOffset?.milliseconds != state.offsetMilliseconds { knownOffset = (state.offsetMilliseconds, steady) }
+        let hasNewOffset = knownOffset?.milliseconds != state.offsetMilliseconds
+        if hasNewOffset { knownOffset = (state.offsetMilliseconds, steady) }
         switch order {
         case .reset, .close: break
         case .finishLoading: reached = (state.timeMilliseconds, steady)
         case .load: report(.loaded)
         case .apply(let entries, let index):
+            // An owner that followed a slow clock has set TTLs by a time that is earlier than `reached`.
+            if !entries.isEmpty, hasNewOffset || state.lag != LagBound() { reached = nil }
             if !entries.isEmpty { noteTimeOfState(at: steady) }
             report(.applied(through: index))
         case .allowReads: if owner == nil { role = .follower }
@@ -117,8 +119,9 @@ final class HostedKeyspace {
         case .serve(let ballot):
             // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next sweep.
             isUpkeepBehind = maintainAsFollower()
-            let start = max(timeMilliseconds(at: steady), agreedTimeMilliseconds(at: now) ?? 0)
-            let clock = LogClock(after: start, offsetMilliseconds: state.offsetMilliseconds, now, peerClocks)
+            let clock = LogClock(
+                after: timeMilliseconds(at: steady), offsetMilliseconds: state.offsetMilliseconds, lag: state.lag,
+                agreedUnixMilliseconds: agreedUnixMilliseconds(at: now), now, peerClocks)
             role = .owner(KeyspaceOwner(ballot: ballot, state: state, scope: scope, clock: clock, runner: runner))
             reportedSummary = nil
         case .stop:

@@ -89,6 +89,7 @@ final class KeyspaceOwner {
 
     func readClock(_ now: Moment, _ peers: PeerClocks?) {
         if faults.contains(.followsOwnClock) { clock = LogClock(after: 0, offsetMilliseconds: 0, now, PeerClocks()) }
+        if !state.hasDeadlines { clock.noteNoDeadlines() }
         clock.advance(to: now, peers)
         transfers.steadyMilliseconds = now.monotonicMilliseconds
         runner.distrustsClock = abs(clock.unixMilliseconds - now.unixMilliseconds) > LogClock.stepMilliseconds
@@ -104,7 +105,7 @@ final class KeyspaceOwner {
         if state.conversion.isUnderWay { return 0 }
         let isDue =
             !timedWaiters.isEmpty || !delivered.isEmpty || clock.offsetMilliseconds != state.offsetMilliseconds
-            || state.rows.awaitsAging(timeMilliseconds: clock.timeMilliseconds)
+            || clock.lag != state.lag || state.rows.awaitsAging(timeMilliseconds: clock.timeMilliseconds)
         return isDue ? 0 : max(state.partition.pointee.nextExpiryMilliseconds, timeMilliseconds) - timeMilliseconds
     }
 
@@ -114,7 +115,9 @@ final class KeyspaceOwner {
         let now = clock.timeMilliseconds
         let expires = state.partition.pointee.nextExpiryMilliseconds <= now && !faults.contains(.expiresWithoutEntry)
         let hasStepped = exchange(&state.offsetMilliseconds, with: clock.offsetMilliseconds) != clock.offsetMilliseconds
-        hasEntry = mayWrite || hasStepped || expires && now - entryMilliseconds >= Self.readTimeMillisecondsMax
+        let hasNewLag = exchange(&state.lag, with: clock.lag) != clock.lag
+        hasEntry =
+            mayWrite || hasStepped || hasNewLag || expires && now - entryMilliseconds >= Self.readTimeMillisecondsMax
         if hasEntry || !expires { state.timeMilliseconds = now }
         if hasStepped {
             runner.node.process.log(
@@ -146,6 +149,10 @@ final class KeyspaceOwner {
     /// stale reads, whose replies need no quorum to confirm the owner.
     func takeProposal(needsRound: Bool) -> Proposal? {
         collectServed()
+        if !runner.frames.bytes.isEmpty, state.hasDeadlines {
+            clock.noteWriteBesideDeadlines()
+            state.lag = max(state.lag, clock.lag)
+        }
         var payload: [UInt8] = []
         if exchange(&hasEntry, with: false) || !runner.frames.bytes.isEmpty || !rows.isEmpty {
             payload = state.makeEntry(frames: runner.frames.bytes.view, rows: rows.view)

@@ -2,7 +2,8 @@
 ///
 ///     entry    = head frames rows          frames are counted; rows run to the end
 ///     snapshot = head index rows state     rows are counted; see `StateExport`
-///     head     = version(1) time(8) flags(1: is closed, has offset, has conversion) [offset(8)] [conversion]
+///     head     = version(1) time(8) flags(1) [offset(8)] [conversion]
+///     flags    = is closed, has offset, has conversion, and five bits of `LagBound`, which release 0.11 ignores
 ///
 /// Every voter's partition writes as the same replica, so a follower applies an entry's frames as a standalone node
 /// replays its own log. Expiry depends on the log's time alone, never on a voter's clock.
@@ -24,6 +25,8 @@ public final class KeyspaceState {
     public internal(set) var timeMilliseconds: Int64 = 0
     /// The log's time minus Unix time; see `LogClock`.
     public internal(set) var offsetMilliseconds: Int64 = 0
+    /// See `LogClock.lag`.
+    var lag = LagBound()
     /// The number of log entries applied to this state, not counting the consensus protocol's own (barriers and
     /// configurations).
     public internal(set) var index = 0
@@ -126,6 +129,9 @@ public final class KeyspaceState {
         return node?.memory.tier?.fetch(request)
     }
 
+    /// Whether a key or a field may have a TTL.
+    var hasDeadlines: Bool { partition.pointee.nextExpiryMilliseconds != .max }
+
     /// Makes commands, replay and the sweep run at the log's time.
     func setClock(of context: UnsafeMutablePointer<ExecutionContext>) {
         context.pointee.nowMilliseconds = timeMilliseconds
@@ -154,7 +160,8 @@ public final class KeyspaceState {
         bytes.append(Self.formatVersion)
         bytes.append(littleEndian: timeMilliseconds)
         let hasConversion = conversion != ConversionState()
-        bytes.append(UInt8(isClosed ? 1 : 0) | (offsetMilliseconds != 0 ? 2 : 0) | (hasConversion ? 4 : 0))
+        let flags = UInt8(isClosed ? 1 : 0) | (offsetMilliseconds != 0 ? 2 : 0) | (hasConversion ? 4 : 0)
+        bytes.append(flags | lag.code << 3)
         if offsetMilliseconds != 0 { bytes.append(littleEndian: offsetMilliseconds) }
         if hasConversion { conversion.write(to: &bytes) }
     }
@@ -162,6 +169,7 @@ public final class KeyspaceState {
     fileprivate struct Head {
         let timeMilliseconds: Int64
         let offsetMilliseconds: Int64
+        let lag: LagBound
         let isClosed: Bool
         let conversion: ConversionState
 
@@ -173,6 +181,7 @@ public final class KeyspaceState {
             timeMilliseconds = reader.littleEndian(Int64.self)
             let flags = reader.byte()
             isClosed = flags & 1 != 0
+            lag = LagBound(code: flags >> 3)
             offsetMilliseconds = flags & 2 != 0 ? reader.littleEndian(Int64.self) : 0
             conversion = flags & 4 != 0 ? ConversionState(reading: &reader) : ConversionState()
             guard 0..<1 << 48 ~= timeMilliseconds, offsetMilliseconds.magnitude < 1 << 48 else {
@@ -184,6 +193,7 @@ public final class KeyspaceState {
     private func adopt(_ head: Head) {
         timeMilliseconds = head.timeMilliseconds
         offsetMilliseconds = head.offsetMilliseconds
+        lag = head.lag
         isClosed = head.isClosed
         conversion = head.conversion
     }

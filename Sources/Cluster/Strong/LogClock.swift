@@ -4,6 +4,9 @@
 /// wrong clock has no effect. When that median jumps, as when the clock of a single node is set, the offset to Unix
 /// time changes instead, and every TTL keeps its length. Fewer clocks than a majority of the voters have no effect at
 /// all.
+///
+/// A new owner that hears only two clocks, which disagree, starts at the earlier one, so that no key expires early. If
+/// that proves to be the slow one, the time does not catch up while keys have TTLs that were set meanwhile.
 import A2Base
 import A2Membership
 
@@ -28,6 +31,8 @@ public struct PeerClocks: Sendable {
 
     /// Readings that are closer together are kept as one.
     private static let readingMilliseconds: Int64 = 250
+    /// A clock that is this far behind the log is wrong. One wrong clock puts the log ahead by a round trip at most.
+    private static let refutationMilliseconds: Int64 = 60_000
     /// Stamps have no room for a later time.
     private static let validMilliseconds: ClosedRange<Int64> = 0...(1 << 42 - 1)
 
@@ -80,10 +85,14 @@ public struct PeerClocks: Sendable {
     ///
     /// A slow link leaves a wide range for each clock, in which this node's own clock decides. An owner that began at
     /// the start of the range would jump ahead when the link recovers, and shorten the TTLs that it has set meanwhile.
-    func confirmedUnixMilliseconds(at now: Moment) -> Int64 {
-        var time = min(
-            max(now.unixMilliseconds, medianUnixMilliseconds(at: now).lowerBound),
-            clock(atPlace: latest.count / 2, among: latest, at: now))
+    ///
+    /// Of two middle clocks the earlier one counts, unless it is far behind `reached`, a time that has certainly passed.
+    func confirmedUnixMilliseconds(at now: Moment, after reached: Int64 = 0) -> Int64 {
+        let earlier = clock(atPlace: latest.count / 2, among: latest, at: now)
+        var time =
+            reached - earlier > Self.refutationMilliseconds
+            ? laterMedianUnixMilliseconds(at: now)
+            : min(max(now.unixMilliseconds, medianUnixMilliseconds(at: now).lowerBound), earlier)
         if isEmpty { return time }
         for reading in readings.reversed() where reading.peerCount + 1 >= quorum {
             time = min(time, now.monotonicMilliseconds + reading.leadMilliseconds)
@@ -103,6 +112,11 @@ public struct PeerClocks: Sendable {
         return now.monotonicMilliseconds + agreement.leadMilliseconds
     }
 
+    /// The earliest time that the later of the two middle clocks may show, or the median of an odd number.
+    func laterMedianUnixMilliseconds(at now: Moment) -> Int64 {
+        clock(atPlace: (earliest.count + 1) / 2, among: earliest, at: now)
+    }
+
     /// The bounds of the median of these clocks and this node's. Of an even number, they span the two in the middle.
     func medianUnixMilliseconds(at now: Moment) -> ClosedRange<Int64> {
         let lower = clock(atPlace: earliest.count / 2, among: earliest, at: now)
@@ -118,10 +132,39 @@ public struct PeerClocks: Sendable {
     }
 }
 
+/// A bound on how far the log's time may lag, as a power of two that fits into five bits.
+struct LagBound: Comparable {
+    /// 0 if the time does not lag.
+    var code: UInt8 = 0
+
+    private static let unitShift = 9
+
+    var milliseconds: Int64 { code == 0 ? 0 : 1 << (Int(code) + Self.unitShift) }
+
+    static func covering(milliseconds: Int64) -> LagBound {
+        let shift = Int64.bitWidth - max(milliseconds, 0).leadingZeroBitCount
+        return LagBound(code: UInt8((1...31).nearest(to: shift - unitShift)))
+    }
+
+    static func < (left: LagBound, right: LagBound) -> Bool { left.code < right.code }
+}
+
 struct LogClock {
+    /// Whether the time may lag, because the clocks disagreed when an owner began.
+    private enum Doubt {
+        case none
+        /// No TTL counts from the lagging time, so it may still catch up.
+        case harmless(LagBound)
+        /// TTLs may count from the lagging time, and would end early if it caught up.
+        case binding(LagBound)
+    }
+
     private(set) var timeMilliseconds: Int64
     /// The log's time minus Unix time.
     private(set) var offsetMilliseconds: Int64
+    /// The part of a negative offset that the time does not catch up with while keys have TTLs.
+    private var keptOffsetMilliseconds: Int64
+    private var doubt = Doubt.none
     /// This and the next two are monotonic times: of the last reading, the last small correction, and the last change
     /// of the offset.
     private var readMilliseconds: Int64
@@ -141,16 +184,66 @@ struct LogClock {
 
     /// Starts at `timeMilliseconds`, which the log is known to have reached, or later if the members' wall clocks
     /// confirm that, as after a period in which no voter ran. `peers` is nil without a quorum of clocks.
-    init(after timeMilliseconds: Int64, offsetMilliseconds: Int64, _ now: Moment, _ peers: PeerClocks?) {
-        let wallMilliseconds = peers.map { $0.confirmedUnixMilliseconds(at: now) + offsetMilliseconds }
-        self.timeMilliseconds = max(timeMilliseconds, wallMilliseconds ?? 0)
+    ///
+    /// `agreedUnixMilliseconds` is from an earlier agreement of the clocks, and `lag` from the last owner.
+    init(
+        after timeMilliseconds: Int64, offsetMilliseconds: Int64, lag: LagBound = LagBound(),
+        agreedUnixMilliseconds: Int64? = nil, _ now: Moment, _ peers: PeerClocks?
+    ) {
+        let confirmed = peers?.confirmedUnixMilliseconds(at: now, after: timeMilliseconds - offsetMilliseconds)
+        let wall = [confirmed, agreedUnixMilliseconds].compactMap(\.self).max()
+        self.timeMilliseconds = max(timeMilliseconds, wall.map { $0 + offsetMilliseconds - lag.milliseconds } ?? 0)
         self.offsetMilliseconds = offsetMilliseconds
+        // The log does not say whether TTLs depend on the offset. A node that is alone has never had a tie of clocks.
+        keptOffsetMilliseconds = peers?.isEmpty == true ? 0 : min(offsetMilliseconds, 0)
         readMilliseconds = now.monotonicMilliseconds
         steeredMilliseconds = now.monotonicMilliseconds
         steppedMilliseconds = now.monotonicMilliseconds
+        if lag != LagBound() {
+            doubt = .binding(lag)
+        } else if agreedUnixMilliseconds == nil, let peers, let lag = possibleLag(at: now, peers) {
+            probe("an owner begins while the clocks disagree")
+            doubt = .harmless(lag)
+        }
     }
 
     var unixMilliseconds: Int64 { timeMilliseconds - offsetMilliseconds }
+
+    /// How far behind the clocks the next owner has to start, so that it shortens no TTL.
+    var lag: LagBound { if case .binding(let lag) = doubt { lag } else { LagBound() } }
+
+    /// Call after a write to a keyspace in which keys have TTLs.
+    mutating func noteWriteBesideDeadlines() {
+        guard case .harmless(let lag) = doubt else { return }
+        doubt = .binding(lag)
+        keptOffsetMilliseconds = min(offsetMilliseconds, 0)
+    }
+
+    /// Call while no key has a TTL. The time may then catch up.
+    mutating func noteNoDeadlines() {
+        if case .binding(let lag) = doubt { doubt = .harmless(lag) }
+        keptOffsetMilliseconds = 0
+    }
+
+    /// How far the time would jump if the later of the middle clocks were right; nil if it would not jump.
+    private func possibleLag(at now: Moment, _ peers: PeerClocks) -> LagBound? {
+        let caughtUp = timeMilliseconds - max(offsetMilliseconds, keptOffsetMilliseconds)
+        if peers.isEmpty || peers.laterMedianUnixMilliseconds(at: now) - caughtUp <= Self.stepMilliseconds {
+            return nil
+        }
+        return .covering(milliseconds: peers.medianUnixMilliseconds(at: now).upperBound - caughtUp)
+    }
+
+    private mutating func reviewDoubt(at now: Moment, _ peers: PeerClocks) {
+        switch doubt {
+        case .none: break
+        case .harmless: doubt = possibleLag(at: now, peers).map(Doubt.harmless) ?? .none
+        case .binding(let lag):
+            keptOffsetMilliseconds = min(offsetMilliseconds, 0)
+            // The bound never falls, because each change of it costs a log entry.
+            doubt = possibleLag(at: now, peers).map { .binding(max($0, lag)) } ?? .none
+        }
+    }
 
     /// Advances the time with the monotonic clock, and steers it towards the members' median. `peers` is nil without a
     /// quorum of clocks; there is no steering then.
@@ -167,14 +260,16 @@ struct LogClock {
             probe("the offset of a log's time changes")
             offsetMilliseconds -= error
             if abs(offsetMilliseconds) <= Self.stepMilliseconds { offsetMilliseconds = 0 }
+            keptOffsetMilliseconds = max(keptOffsetMilliseconds, min(offsetMilliseconds, 0))
             steppedMilliseconds = steady
         } else if case let allowed = (steady - steeredMilliseconds) / Self.steeringDivisor, allowed > 0 {
             timeMilliseconds += (-min(allowed, elapsed)...allowed).nearest(to: error)
             steeredMilliseconds = steady
         }
+        reviewDoubt(at: now, peers)
         let waitMilliseconds = !peers.isEmpty && isAgreed ? Self.confirmationMilliseconds : Self.distrustMilliseconds
-        if offsetMilliseconds < 0, steady - steppedMilliseconds > waitMilliseconds {
-            timeMilliseconds -= exchange(&offsetMilliseconds, with: 0)
+        if offsetMilliseconds < keptOffsetMilliseconds, steady - steppedMilliseconds > waitMilliseconds {
+            timeMilliseconds += keptOffsetMilliseconds - exchange(&offsetMilliseconds, with: keptOffsetMilliseconds)
         }
     }
 }

@@ -297,6 +297,57 @@ import Testing
         }
     }
 
+    @Test(
+        "An owner that has only ever heard one other clock ends no lock early, whichever of the two is wrong",
+        arguments: [-3_600_000, -20_000, 20_000], [false, true])
+    func electionInTie(errorMilliseconds: Int64, losesOwner: Bool) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            var ends: [String: Int64] = [:]
+            func lock(_ key: String) {
+                cluster.ask(cluster[2], "SET \(key) me PX 100000")
+                ends[key] = cluster.nowMilliseconds + 100_000
+            }
+            func checkLocks() {
+                for (key, end) in ends.sorted(by: <) {
+                    // A clock that is later than the last write may be the right one.
+                    var lateMax = key == "s:old" && errorMilliseconds == -20_000 ? -errorMilliseconds : 0
+                    // The next owner may count from the moment at which it has received the last entry.
+                    if losesOwner, abs(errorMilliseconds) == 20_000 { lateMax += 3000 }
+                    let error = (cluster.ask(cluster[2], "PTTL \(key)").integer ?? 0) - (end - cluster.nowMilliseconds)
+                    cluster.expect(-500...lateMax + 500 ~= error, "the TTL of \(key) is off by \(error) ms")
+                }
+            }
+            cluster.expectedErrors.append("clock")
+            cluster.ask(cluster[2], "A2.KEYSPACE OWNER s 2")
+            lock("s:old")
+            cluster.pass(milliseconds: 40_000)
+            for id in [1, 3] { cluster.stop(cluster[id]) }
+            cluster[1].machine.wallOffsetMilliseconds += errorMilliseconds
+            cluster.start(cluster[1])
+            cluster.pass(milliseconds: 6000)
+            cluster.ask(cluster[2], "A2.KEYSPACE OWNER s 1")
+            lock("s:new")
+            cluster.ask(cluster[2], "A2.KEYSPACE OWNER s AUTO")
+            checkLocks()
+            if losesOwner { cluster[1].process?.kill() }
+            cluster.start(cluster[3])
+            cluster.pass(milliseconds: 10_000)
+            checkLocks()
+            cluster.ask(cluster[2], "A2.KEYSPACE OWNER s 3")
+            cluster.pass(milliseconds: 5000)
+            checkLocks()
+            cluster.ask(cluster[2], "DEL s:old s:new")
+            cluster.wait(milliseconds: 120_000) {
+                cluster.pass(milliseconds: 5000)
+                let time = cluster.ask(cluster[2], "XADD s:stream * a b").text?.split(separator: "-").first
+                let lag = cluster[2].machine.unixMilliseconds - (time.flatMap { Int64($0) } ?? 0)
+                return abs(lag) < 500 ? nil : "the time of a keyspace without TTLs lags by \(lag) ms"
+            }
+            cluster[1].machine.wallOffsetMilliseconds -= errorMilliseconds
+            if losesOwner { cluster.start(cluster[1]) }
+        }
+    }
+
     @Test("A write with the consistency reachable does not wait for a holder whose clock is far behind")
     func reachableBesideSlowClock() {
         simulate(Layout(consistency: "reachable")) { cluster in
