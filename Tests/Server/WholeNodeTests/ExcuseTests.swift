@@ -85,6 +85,17 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         #expect(story.guarantees.excuse(forFailureOf: Story.call(.spread, after: 61_000)) == nil)
     }
 
+    @Test("A node that has lost all its links may need the holder of another region, but only for a takeover")
+    func standInsOfUndialableNode() {
+        var story = Story(copies: 1).with(.halfFailure, links: [Link(3, 1), Link(3, 2)], seconds: 3)
+        story.guarantees.placements[0].regions = [1: 0, 2: 0, 3: 1]
+        story.guarantees.placements[0].held = [1: PartitionSet(0), 2: PartitionSet(1), 3: .all]
+        let paused = story.with(.outage, [1]).guarantees
+        #expect(paused.excuse(forFailureOf: Story.call(.spread, after: 15_000)) == .takeover)
+        #expect(paused.excuse(forFailureOf: Story.call(.spread, after: 15_001)) == nil)
+        #expect(story.guarantees.excuse(forFailureOf: Story.call(.spread, after: 2500)) == nil)
+    }
+
     @Test("A reader behind a slow link may briefly miss the writes of its other peers") func heldFrames() {
         let guarantees = Story(copies: nil).with(.slowness, links: [Link(1, 3)]).guarantees
         let write = Story.call(.local, at: 2, after: 30_000)

@@ -163,7 +163,9 @@ struct Guarantees {
             cut.kind == .cutLinks && cut.endMilliseconds < request.time.lowerBound
                 && cut.links.contains { $0.ends.contains(request.node) } && !places.allSatisfy { $0.bridges(cut) }
         }
-        guard service == .spread, isCatchingUp else { return [] }
+        // A node that cannot be dialled has lost all its links for a moment. That alone must not affect its own keys.
+        let hasLostLinks = faults.count > 1 && faults.contains { $0.undialableNode == request.node }
+        guard service == .spread, isCatchingUp || hasLostLinks else { return [] }
         return places.flatMap { $0.holders(of: request.partitions, inRegion: nil) }
     }
 
