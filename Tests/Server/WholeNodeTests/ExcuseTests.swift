@@ -94,6 +94,8 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         #expect(paused.excuse(forFailureOf: Story.call(.spread, after: 15_000)) == .takeover)
         #expect(paused.excuse(forFailureOf: Story.call(.spread, after: 15_001)) == nil)
         #expect(story.guarantees.excuse(forFailureOf: Story.call(.spread, after: 2500)) == nil)
+        let unrelated = story.with(.outage, [2]).guarantees
+        #expect(unrelated.excuse(forFailureOf: Story.call(.spread, after: 2500)) == nil)
     }
 
     @Test("A reader behind a slow link may briefly miss the writes of its other peers") func heldFrames() {

@@ -163,10 +163,13 @@ struct Guarantees {
             cut.kind == .cutLinks && cut.endMilliseconds < request.time.lowerBound
                 && cut.links.contains { $0.ends.contains(request.node) } && !places.allSatisfy { $0.bridges(cut) }
         }
-        // A node that cannot be dialled has lost all its links for a moment. That alone must not affect its own keys.
-        let hasLostLinks = faults.count > 1 && faults.contains { $0.undialableNode == request.node }
-        guard service == .spread, isCatchingUp || hasLostLinks else { return [] }
-        return places.flatMap { $0.holders(of: request.partitions, inRegion: nil) }
+        guard service == .spread else { return [] }
+        let holders = places.flatMap { $0.holders(of: request.partitions, inRegion: nil) }
+        // A node that cannot be dialled has lost all its links for a moment. That affects its own keys only if another
+        // fault strikes one of their other holders, or its link to one.
+        let others = faults.filter { $0.undialableNode != request.node }
+        let lacksStandIn = others.count < faults.count && others.contains { $0.involves(Set(holders + [request.node])) }
+        return isCatchingUp || lacksStandIn ? holders : []
     }
 
     /// The excuse for a call made while the other nodes are still noticing a fault and routing around it; nil if there
