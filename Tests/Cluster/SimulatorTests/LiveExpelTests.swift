@@ -137,6 +137,30 @@ import Testing
         #expect(scenario.run(3, "DBSIZE") == .integer(1))
     }
 
+    @Test("A node joins although an expulsion has missed the latest replica id of its target") func missedReplicaID() {
+        let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]]) {
+            $0.nodes = 4
+            $0.durablePercent = 100
+        }
+        scenario.pass(5000)
+        scenario.run(0, "SET key v")
+        scenario.crash(0)
+        for other in [0, 2] { scenario.part(1, other) }
+        scenario.breakConnections()
+        scenario.pass(2500)
+        scenario.cluster.start(0, seeds: [1, 2])
+        scenario.pass(10_000)
+        #expect(scenario.node(0).replica.isPooled)
+        scenario.crash(0)
+        expelFirst(by: 1, scenario)
+        scenario.join(1, 2)
+        scenario.pass(10_000)
+        scenario.cluster.start(3, seeds: [1, 2])
+        scenario.pass(30_000)
+        #expect(scenario.node(3).takesWrites)
+        expectEqualData(scenario)
+    }
+
     @Test(
         "A member that has answered is asked again when the source of its later writes is lost",
         arguments: [false, true])

@@ -29,9 +29,7 @@ extension PeerNetwork {
         let entries = exchange(&link.arrivingMembers, with: [])
         if entries.isEmpty { return true }
         probe("a joiner is briefed")
-        if let source = entries.first(where: {
-            $0.status == .expelled && members.isPresent(directoryOf: $0.incarnation)
-        }) {
+        if let source = entries.first(where: expelsPresumedMember) {
             // A node that has finished loading may have writes of its own. Its next handshake names the expelled node.
             close(link)
             guard formation.isJoining else { return false }
@@ -42,6 +40,13 @@ extension PeerNetwork {
         receive(withoutRivals(entries), link, now)
         keepMembers()
         return !link.isClosing
+    }
+
+    /// Whether the row is news of the expulsion of a node that this one counts. A known expulsion is no reason to start
+    /// over: the members' own table may still count the same directory under a replica id that the expulsion has missed.
+    private func expelsPresumedMember(_ row: MemberEntry) -> Bool {
+        row.status == .expelled && members.isPresent(directoryOf: row.incarnation)
+            && members.entry(of: row.replica, incarnation: row.incarnation)?.status != .expelled
     }
 
     /// Leaves out the process that this joiner replaces. A member marks that row as replaced when it admits the joiner.
