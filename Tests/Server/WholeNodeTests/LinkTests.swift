@@ -174,4 +174,24 @@ import Testing
             cluster.expect("SET k 2", at: 1, gives: "OK")
         }
     }
+
+    @Test("A burst of compressed frames is merged without pauses, although nothing follows it") func compressedBurst() {
+        // The syncs of a log would wake the peer thread.
+        simulate(Layout(regions: [1, 1], hasDisks: false, options: ["window-bytes=32mb"])) { cluster in
+            cluster.network.windowBytes = 1 << 20
+            let writer = cluster.client(2)
+            for _ in 0..<4 {
+                cluster.pause(cluster[1]) {
+                    // A faster writer would exceed the budget for compression.
+                    for key in 0..<600 {
+                        _ = writer.run([["SET", "key:\(key)", String(repeating: "x", count: 10_000)]])
+                        cluster.pass(milliseconds: 1)
+                    }
+                    cluster.pass(milliseconds: 150)
+                }
+                let taken = cluster.milliseconds { _ = writer.call("WAIT 1 0") }
+                cluster.expect(taken < 60, "the burst takes \(taken) ms")
+            }
+        }
+    }
 }

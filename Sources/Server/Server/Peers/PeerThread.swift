@@ -127,6 +127,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     }
 
     private func sleep(until wantedMilliseconds: Int64, backlogSeen: UInt64) {
+        if hasWaitingInput { return takeEvents(count: poller.wait(timeoutMilliseconds: 0)) }
         if defersInput {
             probe("the messages of far peers wait for the next batch")
             let timeout = min(wantedMilliseconds - SystemClock.monotonicMilliseconds, Self.deferredMillisecondsMax)
@@ -151,6 +152,11 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         let count = poller.wait(timeoutMilliseconds: Int(clamping: timeout))
         if isArmed { control.notifier.disarm() }
         takeEvents(count: count)
+    }
+
+    /// Whether a delivery has left messages that may be handled now. No socket signals those, because they have been read.
+    private var hasWaitingInput: Bool {
+        orderedSockets.contains { $0.isOpen && !$0.isPaused && machine.hasWaitingInput(link: $0.link) }
     }
 
     /// Whether the thread may sleep without watching its sockets, so that only the mailbox wakes it. Not during a bulk
