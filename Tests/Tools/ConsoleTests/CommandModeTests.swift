@@ -114,8 +114,8 @@ import Testing
         #expect(try console(server, ["GET", "name"]).output == "v\n")
         #expect(try console(server, ["--pipe"], input: "SET k unended").output.hasSuffix("errors: 0, replies: 1\n"))
         #expect(try console(server, ["GET", "k"]).output == "unended\n")
-        for rest in ["", "x", "x\r\n"] {
-            let cut = try console(server, ["--pipe"], input: "PING\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\n" + rest)
+        for rest in ["", "$", "$5\r\n", "$5\r\nx", "$5\r\nx\r\n"] {
+            let cut = try console(server, ["--pipe"], input: "PING\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n" + rest)
             #expect(cut.exit == .exited(1) && cut.output.contains("replies: 1") && cut.output.contains("was not sent"))
         }
         #expect(try console(server, ["GET", "k"]).output == "unended\n")

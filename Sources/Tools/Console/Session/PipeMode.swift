@@ -19,12 +19,13 @@ private struct WholeCommands: ~Copyable {
     var isInsideCommand: Bool { unsent.count > 0 }
 
     /// Returns the commands that `piece` completes. Malformed input is returned too, so that the server names the fault.
-    mutating func take(_ piece: [UInt8]) -> [UInt8] {
+    /// The line end that `finish` adds is not input, so a command that it spoils is held back.
+    mutating func take(_ piece: [UInt8], isInput: Bool = true) -> [UInt8] {
         unsent.append(piece)
         while true {
             switch parser.next(unsent.view, into: &arguments, limits: limits) {
             case .command: continue
-            case .failure: return removeFirst(unsent.count)
+            case .failure: return isInput ? removeFirst(unsent.count) : []
             case .incomplete, .largeBulk: return removeFirst(parser.finishBatch(&arguments))
             }
         }
@@ -33,7 +34,7 @@ private struct WholeCommands: ~Copyable {
     /// Returns the last command if it lacks only its line end.
     mutating func finish() -> [UInt8] {
         guard isInsideCommand else { return [] }
-        return take(unsent.view[unsent.count - 1] == 0x0D ? [0x0A] : [0x0D, 0x0A])
+        return take(unsent.view[unsent.count - 1] == 0x0D ? [0x0A] : [0x0D, 0x0A], isInput: false)
     }
 
     private mutating func removeFirst(_ count: Int) -> [UInt8] {
