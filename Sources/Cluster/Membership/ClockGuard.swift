@@ -136,7 +136,7 @@ public struct ClockGuard: Sendable {
                 Self.difference(lease, confirmedMilliseconds))
             if leaseLead > limitMilliseconds { return .refuseWrites(leaseText(leaseLead)) }
         }
-        return lead < -limitMilliseconds ? .behind(behindText(lead)) : .trusted
+        return lead < -limitMilliseconds && isSlow(now) ? .behind(behindText(lead)) : .trusted
     }
 
     private mutating func noticeJump(_ offset: Int64, _ now: Moment) {
