@@ -120,11 +120,8 @@ final class KeyspaceOwner {
             mayWrite || hasStepped || hasNewLag || expires && now - entryMilliseconds >= Self.readTimeMillisecondsMax
         if hasEntry || !expires { state.timeMilliseconds = now }
         if hasStepped {
-            runner.node.process.log(
-                3,
-                "a clock was set, and the time of strong keyspace \(state.definition.name) now differs from Unix time by "
-                    + "\(state.offsetMilliseconds / 1000) s. Its TTLs keep their lengths; check the clocks of all nodes"
-            )
+            let account = clock.accountOfOffset(keyspace: state.definition.name)
+            runner.node.process.log(3, account + "; check the clocks of all nodes")
         }
         if hasEntry {
             entryMilliseconds = now

@@ -2,11 +2,13 @@
 ///
 /// It advances with the monotonic clock, and never falls. The median of the members' wall clocks steers it slowly, so one
 /// wrong clock has no effect. When that median jumps, as when the clock of a single node is set, the offset to Unix
-/// time changes instead, and every TTL keeps its length. Fewer clocks than a majority of the voters have no effect at
-/// all.
+/// time changes instead, and every TTL keeps its length. Only if the median stays ahead, as after a suspension of the
+/// machines, does the time jump to it. Fewer clocks than a majority of the voters have no effect at all.
 ///
-/// A new owner that hears only two clocks, which disagree, starts at the earlier one, so that no key expires early. If
-/// that proves to be the slow one, the time does not catch up while keys have TTLs that were set meanwhile.
+/// A new owner that hears only two clocks, which disagree, starts at the earlier one, so that no key expires early.
+///
+/// Whatever has made the time lag, it does not jump while keys have TTLs that may have been set meanwhile. A lock that
+/// ends early can have two holders, whereas one that ends late only delays the next.
 import A2Base
 import A2Membership
 
@@ -91,7 +93,7 @@ public struct PeerClocks: Sendable {
         let earlier = clock(atPlace: latest.count / 2, among: latest, at: now)
         var time =
             reached - earlier > Self.refutationMilliseconds
-            ? laterMedianUnixMilliseconds(at: now)
+            ? laterMiddleClockMilliseconds(at: now)
             : min(max(now.unixMilliseconds, medianUnixMilliseconds(at: now).lowerBound), earlier)
         if isEmpty { return time }
         for reading in readings.reversed() where reading.peerCount + 1 >= quorum {
@@ -113,8 +115,13 @@ public struct PeerClocks: Sendable {
     }
 
     /// The earliest time that the later of the two middle clocks may show, or the median of an odd number.
-    func laterMedianUnixMilliseconds(at now: Moment) -> Int64 {
+    func laterMiddleClockMilliseconds(at now: Moment) -> Int64 {
         clock(atPlace: (earliest.count + 1) / 2, among: earliest, at: now)
+    }
+
+    /// Whether the two middle clocks may show the same time, as far as the delays of their readings let one tell.
+    func mayMiddleClocksBeEqual(at now: Moment) -> Bool {
+        laterMiddleClockMilliseconds(at: now) <= clock(atPlace: latest.count / 2, among: latest, at: now)
     }
 
     /// The bounds of the median of these clocks and this node's. Of an even number, they span the two in the middle.
@@ -165,11 +172,15 @@ struct LogClock {
     /// The part of a negative offset that the time does not catch up with while keys have TTLs.
     private var keptOffsetMilliseconds: Int64
     private var doubt = Doubt.none
+    /// How far the time jumped at the last change of the offset; 0 if only Unix time did.
+    private var jumpMilliseconds: Int64 = 0
     /// This and the next two are monotonic times: of the last reading, the last small correction, and the last change
     /// of the offset.
     private var readMilliseconds: Int64
     private var steeredMilliseconds: Int64
     private var steppedMilliseconds: Int64
+    /// The monotonic time of the last write that may have set one of the present TTLs.
+    private var writtenMilliseconds: Int64?
 
     /// An error above this shows that a clock was set. A smaller one is corrected by at most a twentieth of the elapsed
     /// time.
@@ -194,8 +205,8 @@ struct LogClock {
         let wall = [confirmed, agreedUnixMilliseconds].compactMap(\.self).max()
         self.timeMilliseconds = max(timeMilliseconds, wall.map { $0 + offsetMilliseconds - lag.milliseconds } ?? 0)
         self.offsetMilliseconds = offsetMilliseconds
-        // The log does not say whether TTLs depend on the offset. A node that is alone has never had a tie of clocks.
-        keptOffsetMilliseconds = peers?.isEmpty == true ? 0 : min(offsetMilliseconds, 0)
+        // The log does not say whether TTLs depend on the offset.
+        keptOffsetMilliseconds = min(offsetMilliseconds, 0)
         readMilliseconds = now.monotonicMilliseconds
         steeredMilliseconds = now.monotonicMilliseconds
         steppedMilliseconds = now.monotonicMilliseconds
@@ -212,23 +223,41 @@ struct LogClock {
     /// How far behind the clocks the next owner has to start, so that it shortens no TTL.
     var lag: LagBound { if case .binding(let lag) = doubt { lag } else { LagBound() } }
 
+    /// Says, for the node's log, what the last change of the offset has done to the TTLs.
+    func accountOfOffset(keyspace name: String) -> String {
+        func seconds(_ milliseconds: Int64) -> String { "\((abs(milliseconds) + 500) / 1000) s" }
+        let subject = "the time of strong keyspace \(name)"
+        if jumpMilliseconds > 0 {
+            return "\(subject) has jumped ahead to follow the clocks, which shortens its TTLs by "
+                + seconds(jumpMilliseconds)
+        }
+        if offsetMilliseconds >= 0 {
+            return "a clock was set, and \(subject) now differs from Unix time by \(seconds(offsetMilliseconds)). "
+                + "Its TTLs keep their lengths"
+        }
+        return "a clock was set, or the clocks disagreed at an election, and \(subject) is "
+            + "\(seconds(offsetMilliseconds)) behind. It catches up only when that shortens no newer TTL, and until "
+            + "then older TTLs can end that much late"
+    }
+
     /// Call after a write to a keyspace in which keys have TTLs.
     mutating func noteWriteBesideDeadlines() {
-        guard case .harmless(let lag) = doubt else { return }
-        doubt = .binding(lag)
+        if case .harmless(let lag) = doubt { doubt = .binding(lag) }
         keptOffsetMilliseconds = min(offsetMilliseconds, 0)
+        writtenMilliseconds = readMilliseconds
     }
 
     /// Call while no key has a TTL. The time may then catch up.
     mutating func noteNoDeadlines() {
         if case .binding(let lag) = doubt { doubt = .harmless(lag) }
         keptOffsetMilliseconds = 0
+        writtenMilliseconds = nil
     }
 
     /// How far the time would jump if the later of the middle clocks were right; nil if it would not jump.
     private func possibleLag(at now: Moment, _ peers: PeerClocks) -> LagBound? {
         let caughtUp = timeMilliseconds - max(offsetMilliseconds, keptOffsetMilliseconds)
-        if peers.isEmpty || peers.laterMedianUnixMilliseconds(at: now) - caughtUp <= Self.stepMilliseconds {
+        if peers.isEmpty || peers.laterMiddleClockMilliseconds(at: now) - caughtUp <= Self.stepMilliseconds {
             return nil
         }
         return .covering(milliseconds: peers.medianUnixMilliseconds(at: now).upperBound - caughtUp)
@@ -253,15 +282,19 @@ struct LogClock {
         timeMilliseconds += elapsed
         guard let peers else { return }
         let median = peers.medianUnixMilliseconds(at: now)
-        // If the two middle clocks disagree, aim for the time between them that is nearest to the log's own.
         let isAgreed = median.upperBound - median.lowerBound < Self.stepMilliseconds
-        let error = median.nearest(to: isAgreed ? now.unixMilliseconds : unixMilliseconds) - unixMilliseconds
+        // If the two middle clocks differ at all, aim for the time between them that is nearest to the log's own.
+        let aim = isAgreed && peers.mayMiddleClocksBeEqual(at: now) ? now.unixMilliseconds : unixMilliseconds
+        let error = median.nearest(to: aim) - unixMilliseconds
         if abs(error) > Self.stepMilliseconds {
             probe("the offset of a log's time changes")
             offsetMilliseconds -= error
             if abs(offsetMilliseconds) <= Self.stepMilliseconds { offsetMilliseconds = 0 }
-            keptOffsetMilliseconds = max(keptOffsetMilliseconds, min(offsetMilliseconds, 0))
+            // The readings of the other clocks arrive late, so the time may already have lagged at a recent write.
+            let hasRecentWrite = writtenMilliseconds.map { steady - $0 <= Self.confirmationMilliseconds } ?? false
+            keptOffsetMilliseconds = max(hasRecentWrite ? .min : keptOffsetMilliseconds, min(offsetMilliseconds, 0))
             steppedMilliseconds = steady
+            jumpMilliseconds = 0
         } else if case let allowed = (steady - steeredMilliseconds) / Self.steeringDivisor, allowed > 0 {
             timeMilliseconds += (-min(allowed, elapsed)...allowed).nearest(to: error)
             steeredMilliseconds = steady
@@ -269,7 +302,8 @@ struct LogClock {
         reviewDoubt(at: now, peers)
         let waitMilliseconds = !peers.isEmpty && isAgreed ? Self.confirmationMilliseconds : Self.distrustMilliseconds
         if offsetMilliseconds < keptOffsetMilliseconds, steady - steppedMilliseconds > waitMilliseconds {
-            timeMilliseconds += keptOffsetMilliseconds - exchange(&offsetMilliseconds, with: keptOffsetMilliseconds)
+            jumpMilliseconds = keptOffsetMilliseconds - exchange(&offsetMilliseconds, with: keptOffsetMilliseconds)
+            timeMilliseconds += jumpMilliseconds
         }
     }
 }

@@ -333,6 +333,9 @@ import Testing
             cluster.start(cluster[3])
             cluster.pass(milliseconds: 10_000)
             checkLocks()
+            if errorMilliseconds == -20_000, !losesOwner {
+                cluster.expect(cluster.nodes.contains { $0.hasLogged("that much late") }, "no log names the late TTL")
+            }
             cluster.ask(cluster[2], "A2.KEYSPACE OWNER s 3")
             cluster.pass(milliseconds: 5000)
             checkLocks()
@@ -345,6 +348,35 @@ import Testing
             }
             cluster[1].machine.wallOffsetMilliseconds -= errorMilliseconds
             if losesOwner { cluster.start(cluster[1]) }
+        }
+    }
+
+    @Test("Only the node whose clock is ahead is told to correct it") func blame() {
+        simulate(Layout()) { cluster in
+            cluster[1].allowedErrors.append((["this node's clock"], .max))
+            cluster.stop(cluster[1])
+            cluster[1].machine.wallOffsetMilliseconds += 3_600_000
+            cluster.start(cluster[1])
+            cluster.pass(milliseconds: 10_000)
+            let told = cluster.nodes.filter { $0.hasLogged("this node's clock is") }.map(\.id)
+            cluster.expect(told == [1], "the nodes \(told) are told to correct their clocks")
+        }
+    }
+
+    @Test("When all clocks are set, the owner's log says what that has done to the TTLs", arguments: [-20_000, 20_000])
+    func accountOfStep(milliseconds: Int64) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.makeOwner(1)
+            cluster.ask(cluster[1], "SET s:lock me PX 100000")
+            let end = cluster.nowMilliseconds + 100_000
+            cluster.pass(milliseconds: 5000)
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds += milliseconds }
+            cluster.pass(milliseconds: 15_000)
+            let lost = end - cluster.nowMilliseconds - (cluster.ask(cluster[1], "PTTL s:lock").integer ?? 0)
+            let truth = abs(lost) < 500 ? "keep their lengths" : "shortens its TTLs by \((lost + 500) / 1000) s"
+            let claim = cluster[1].log.last { $0.contains("TTLs") } ?? "nothing"
+            cluster.expect(claim.contains(truth), "the log says \(claim), not \(truth)")
         }
     }
 

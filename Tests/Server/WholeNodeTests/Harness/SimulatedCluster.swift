@@ -303,7 +303,7 @@ final class SimulatedCluster {
             if line.contains("again: writes are accepted") { node.returnMilliseconds = nowMilliseconds }
             expect(
                 !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
-            if line.contains("a clock was set"), guarantees.clockErrors.isEmpty, !expectedErrors.contains("clock") {
+            if line.contains("check the clocks"), guarantees.clockErrors.isEmpty, !expectedErrors.contains("clock") {
                 fail("every clock is right, but node \(node.id) logs \(line)")
             }
             guard line.hasPrefix("<3>") else { return }

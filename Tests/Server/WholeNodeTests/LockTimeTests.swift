@@ -1,0 +1,193 @@
+/// The TTLs of strong keys beside wrong clocks. The simulation's own time is the truth for each of them.
+import A2RESP
+import A2RESPClient
+import A2Simulator
+import A2TestSupport
+import Testing
+
+/// Three voters, of which at most one stays down, and always the same one can have a wrong clock.
+private final class LockStory {
+    private enum Step: CaseIterable {
+        case lock, unlockAll, wait, waitLong, moveOwner, stopOrStart, killOrStart, restartOne, restartAll, setClock
+    }
+
+    private struct Lock {
+        let key: String
+        /// The true time at which the lock has to end.
+        var endMilliseconds: ClosedRange<Int64>
+    }
+
+    private let cluster: SimulatedCluster
+    private var locks: [Lock] = []
+    private var absent: SimulatedNode?
+    private var clockErrorMilliseconds: Int64 = 0
+    /// The largest difference between two clocks that an owner may have had to choose between.
+    private var tieMilliseconds: Int64 = 0
+
+    private static let lockMilliseconds: Int64 = 100_000_000
+    private static let errorMillisecondsMax: Int64 = 500
+
+    init(on cluster: SimulatedCluster) {
+        self.cluster = cluster
+        cluster.expectedErrors.append("clock")
+    }
+
+    private var running: [SimulatedNode] { cluster.members.filter { $0 !== absent } }
+
+    /// A running node whose clock is right.
+    private var asked: SimulatedNode { running[running.count - 1] }
+
+    func run(stepCount: Int) {
+        take(.setClock)
+        for _ in 0..<stepCount {
+            let step = cluster.pick(Step.allCases + [.lock, .lock])
+            cluster.note("step \(step)")
+            take(step)
+            checkLocks()
+        }
+    }
+
+    private func take(_ step: Step) {
+        switch step {
+        case .lock: lock()
+        case .unlockAll:
+            for lock in locks { cluster.ask(asked, "DEL \(lock.key)") }
+            locks = []
+            cluster.pass(milliseconds: 500)
+        case .wait: cluster.pass(milliseconds: cluster.random(below: 4000))
+        case .waitLong: cluster.pass(milliseconds: cluster.random(below: 20_000))
+        case .moveOwner:
+            allowForElection()
+            cluster.ask(asked, "A2.KEYSPACE OWNER s \(cluster.pick(running).id)")
+            cluster.ask(asked, "A2.KEYSPACE OWNER s AUTO")
+        case .stopOrStart, .killOrStart:
+            if let node = absent {
+                absent = nil
+                cluster.start(node)
+                cluster.pass(milliseconds: cluster.random(below: 2000))
+            } else {
+                absent = cluster.pick(running)
+                if let absent { end(absent, isOrderly: step == .stopOrStart) }
+            }
+            allowForElection()
+        case .restartOne, .restartAll:
+            let nodes = step == .restartAll ? running : [cluster.pick(running)]
+            for node in nodes { end(node, isOrderly: cluster.random(below: 2) == 0) }
+            cluster.pass(milliseconds: cluster.random(below: 10_000))
+            for node in nodes { cluster.start(node) }
+            allowForElection()
+        case .setClock:
+            // A clock that is a little slow is the hardest to tell from a right one.
+            let error: Int64 = cluster.pick([0, -3_600_000, -45_000, -20_000, -8000, -3000, 3000, 20_000, 3_600_000])
+            cluster.note("the clock of node 1 is off by \(error) ms")
+            cluster[1].machine.wallOffsetMilliseconds += error - clockErrorMilliseconds
+            clockErrorMilliseconds = error
+        }
+    }
+
+    private func end(_ node: SimulatedNode, isOrderly: Bool) {
+        cluster.note("node \(node.id) ends")
+        if isOrderly { cluster.stop(node) } else { node.process?.kill() }
+    }
+
+    /// After a tie of two clocks, an owner may end older TTLs late by their difference, and the next one may add twice
+    /// that. The story does not know whether an election has met a tie, so this bound is tight only with right clocks.
+    private func allowForElection() {
+        tieMilliseconds = max(tieMilliseconds, abs(clockErrorMilliseconds))
+        for (index, lock) in locks.enumerated() {
+            let latest = lock.endMilliseconds.upperBound + 3 * tieMilliseconds
+            locks[index].endMilliseconds = lock.endMilliseconds.lowerBound...latest
+        }
+    }
+
+    private func lock() {
+        let key = "s:\(cluster.nowMilliseconds)"
+        let start = cluster.nowMilliseconds
+        cluster.ask(asked, "SET \(key) me PX \(Self.lockMilliseconds)")
+        let end = start + Self.lockMilliseconds...cluster.nowMilliseconds + Self.lockMilliseconds
+        locks.append(Lock(key: key, endMilliseconds: end))
+    }
+
+    private func checkLocks() {
+        cluster.ask(asked, "EXISTS s:")
+        for lock in locks {
+            let start = cluster.nowMilliseconds
+            let left = cluster.ask(asked, "PTTL \(lock.key)").integer ?? 0
+            let early = lock.endMilliseconds.lowerBound - (cluster.nowMilliseconds + left)
+            let late = start + left - lock.endMilliseconds.upperBound
+            cluster.expect(early < Self.errorMillisecondsMax, "\(lock.key) ends \(early) ms early")
+            cluster.expect(late < Self.errorMillisecondsMax, "\(lock.key) ends \(late) ms later than a tie explains")
+        }
+    }
+}
+
+extension SimulatedCluster {
+    /// Sets a lock of 100 seconds, whose value is the simulated time at which it has to end.
+    fileprivate func lock() {
+        ask(self[2], "EXISTS s:lock")
+        ask(self[2], "SET s:lock \(nowMilliseconds + 100_000) PX 100000")
+    }
+
+    fileprivate func checkLock(afterMilliseconds milliseconds: Int) {
+        pass(milliseconds: milliseconds)
+        let end = ask(self[2], "GET s:lock").text.flatMap { Int64($0) } ?? 0
+        let error = (ask(self[2], "PTTL s:lock").integer ?? 0) - (end - nowMilliseconds)
+        expect(abs(error) < 200, "the TTL is off by \(error) ms")
+    }
+}
+
+@Suite(.longRunning, .needsDebugBuild) struct LockTimeTests {
+    @Test("One wrong clock ends no lock early, in any order of elections", arguments: Search.seeds(count: 3))
+    func random(seed: UInt64) {
+        let outcome = SimulatedCluster.run(Layout(hasKeyspace: true), seed: seed) {
+            LockStory(on: $0).run(stepCount: 50)
+        }
+        #expect(outcome.failure == nil, "A2_SEED=\(seed)")
+    }
+
+    @Test("A lock keeps its length although the keyspace's time was about to catch up when it was granted")
+    func grantBeforeCatchingUp() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            for node in cluster.nodes { cluster.stop(node) }
+            cluster[1].machine.wallOffsetMilliseconds -= 20_000
+            cluster.pass(milliseconds: 20_000)
+            for id in [1, 2] { cluster.start(cluster[id]) }
+            cluster.ask(cluster[2], "SET s:first me PX 20000")
+            cluster.start(cluster[3])
+            cluster.pass(milliseconds: 8000)
+            // With two clocks that disagree, the time waits for ten minutes after the end of the last TTL.
+            cluster.crash([cluster[3]], losesPower: false) {
+                cluster.pass(milliseconds: 20_000)
+                cluster.lock()
+            }
+            cluster.checkLock(afterMilliseconds: 10_000)
+        }
+    }
+
+    @Test(
+        "A lock that is granted just as all clocks step forward keeps its length",
+        arguments: [0, 300, 2000])
+    func grantAfterStep(delayMilliseconds: Int) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.makeOwner(1)
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds += 20_000 }
+            cluster.pass(milliseconds: delayMilliseconds)
+            cluster.lock()
+            cluster.checkLock(afterMilliseconds: 10_000)
+        }
+    }
+
+    @Test("Beside a dead voter, the owner does not follow a small error of its own clock") func smallError() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.makeOwner(1)
+            cluster.crash([cluster[3]], losesPower: false) {
+                cluster.pass(milliseconds: 5000)
+                cluster.lock()
+                cluster[1].machine.wallOffsetMilliseconds += 900
+                cluster.checkLock(afterMilliseconds: 20_000)
+            }
+        }
+    }
+}
