@@ -47,7 +47,9 @@ public struct PeerClocks: Sendable {
         addReading(at: now)
         let steady = now.monotonicMilliseconds
         let time = confirmedUnixMilliseconds(at: now)
-        if medianUnixMilliseconds(at: now).upperBound - time < LogClock.stepMilliseconds {
+        if medianUnixMilliseconds(at: now).upperBound - time < LogClock.stepMilliseconds,
+            laterMiddleClockMilliseconds(at: now) - time <= LogClock.negligibleLagMilliseconds
+        {
             agreement = Reading(steadyMilliseconds: steady, peerCount: clocks.count, leadMilliseconds: time - steady)
         }
     }
@@ -186,6 +188,8 @@ struct LogClock {
     /// time.
     static let stepMilliseconds: Int64 = 1000
     private static let steeringDivisor: Int64 = 20
+    /// The time may catch up by this much under any TTL, because clocks that are right differ a little too.
+    fileprivate static let negligibleLagMilliseconds: Int64 = 100
     /// The log's time jumps forward to a single clock, or to disagreeing clocks, only after lagging for this long. Such
     /// a lag is real if the machine was suspended.
     private static let distrustMilliseconds: Int64 = 600_000
@@ -225,18 +229,20 @@ struct LogClock {
 
     /// Says, for the node's log, what the last change of the offset has done to the TTLs.
     func accountOfOffset(keyspace name: String) -> String {
-        func seconds(_ milliseconds: Int64) -> String { "\((abs(milliseconds) + 500) / 1000) s" }
+        func span(_ milliseconds: Int64) -> String {
+            abs(milliseconds) < 1000 ? "\(abs(milliseconds)) ms" : "\((abs(milliseconds) + 500) / 1000) s"
+        }
         let subject = "the time of strong keyspace \(name)"
         if jumpMilliseconds > 0 {
             return "\(subject) has jumped ahead to follow the clocks, which shortens its TTLs by "
-                + seconds(jumpMilliseconds)
+                + span(jumpMilliseconds)
         }
         if offsetMilliseconds >= 0 {
-            return "a clock was set, and \(subject) now differs from Unix time by \(seconds(offsetMilliseconds)). "
+            return "a clock was set, and \(subject) now differs from Unix time by \(span(offsetMilliseconds)). "
                 + "Its TTLs keep their lengths"
         }
         return "a clock was set, or the clocks disagreed at an election, and \(subject) is "
-            + "\(seconds(offsetMilliseconds)) behind. It catches up only when that shortens no newer TTL, and until "
+            + "\(span(offsetMilliseconds)) behind. It catches up only when that shortens no newer TTL, and until "
             + "then older TTLs can end that much late"
     }
 
@@ -254,10 +260,10 @@ struct LogClock {
         writtenMilliseconds = nil
     }
 
-    /// How far the time would jump if the later of the middle clocks were right; nil if it would not jump.
+    /// How far the time would catch up if the later of the middle clocks were right; nil if that is negligible.
     private func possibleLag(at now: Moment, _ peers: PeerClocks) -> LagBound? {
         let caughtUp = timeMilliseconds - max(offsetMilliseconds, keptOffsetMilliseconds)
-        if peers.isEmpty || peers.laterMiddleClockMilliseconds(at: now) - caughtUp <= Self.stepMilliseconds {
+        if peers.isEmpty || peers.laterMiddleClockMilliseconds(at: now) - caughtUp <= Self.negligibleLagMilliseconds {
             return nil
         }
         return .covering(milliseconds: peers.medianUnixMilliseconds(at: now).upperBound - caughtUp)
@@ -286,10 +292,12 @@ struct LogClock {
         // If the two middle clocks differ at all, aim for the time between them that is nearest to the log's own.
         let aim = isAgreed && peers.mayMiddleClocksBeEqual(at: now) ? now.unixMilliseconds : unixMilliseconds
         let error = median.nearest(to: aim) - unixMilliseconds
-        if abs(error) > Self.stepMilliseconds {
+        // Steering would shorten the TTLs that count from a lagging time, so even a small lag becomes an offset.
+        let keepsLag = lag != LagBound() && error > Self.negligibleLagMilliseconds
+        if keepsLag || abs(error) > Self.stepMilliseconds {
             probe("the offset of a log's time changes")
             offsetMilliseconds -= error
-            if abs(offsetMilliseconds) <= Self.stepMilliseconds { offsetMilliseconds = 0 }
+            if !keepsLag, abs(offsetMilliseconds) <= Self.stepMilliseconds { offsetMilliseconds = 0 }
             // The readings of the other clocks arrive late, so the time may already have lagged at a recent write.
             let hasRecentWrite = writtenMilliseconds.map { steady - $0 <= Self.confirmationMilliseconds } ?? false
             keptOffsetMilliseconds = max(hasRecentWrite ? .min : keptOffsetMilliseconds, min(offsetMilliseconds, 0))

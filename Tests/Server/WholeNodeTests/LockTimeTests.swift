@@ -25,7 +25,7 @@ private final class LockStory {
     private var tieMilliseconds: Int64 = 0
 
     private static let lockMilliseconds: Int64 = 100_000_000
-    private static let errorMillisecondsMax: Int64 = 500
+    private static let errorMillisecondsMax: Int64 = 200
 
     init(on cluster: SimulatedCluster) {
         self.cluster = cluster
@@ -78,7 +78,9 @@ private final class LockStory {
             allowForElection()
         case .setClock:
             // A clock that is a little slow is the hardest to tell from a right one.
-            let error: Int64 = cluster.pick([0, -3_600_000, -45_000, -20_000, -8000, -3000, 3000, 20_000, 3_600_000])
+            let error: Int64 = cluster.pick([
+                0, -3_600_000, -45_000, -20_000, -3000, -700, 700, 3000, 20_000, 3_600_000,
+            ])
             cluster.note("the clock of node 1 is off by \(error) ms")
             cluster[1].machine.wallOffsetMilliseconds += error - clockErrorMilliseconds
             clockErrorMilliseconds = error
@@ -176,6 +178,21 @@ extension SimulatedCluster {
             cluster.pass(milliseconds: delayMilliseconds)
             cluster.lock()
             cluster.checkLock(afterMilliseconds: 10_000)
+        }
+    }
+
+    @Test("A lock keeps its length although the owner has begun less than a second behind", arguments: [false, true])
+    func smallLag(handsOver: Bool) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            for node in cluster.nodes { cluster.stop(node) }
+            cluster[1].machine.wallOffsetMilliseconds -= 900
+            cluster.pass(milliseconds: 5000)
+            for id in [1, 2] { cluster.start(cluster[id]) }
+            cluster.lock()
+            cluster.start(cluster[3])
+            if handsOver { cluster.makeOwner(3) }
+            cluster.checkLock(afterMilliseconds: 25_000)
         }
     }
 
