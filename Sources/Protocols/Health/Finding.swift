@@ -103,6 +103,15 @@ public struct Finding: Equatable, Sendable {
         self.nextStep = nextStep
     }
 
+    /// A smaller difference between two clocks is left out of `sinceUnixMilliseconds`, so that the value is the same in
+    /// each reply.
+    public static let skewMillisecondsMin: Int64 = 2000
+
+    /// Dates the finding by a clock that is this much further ahead.
+    public mutating func shiftStart(byMilliseconds milliseconds: Int64) {
+        sinceUnixMilliseconds = NodeHealth.bounded(time: sinceUnixMilliseconds + milliseconds)
+    }
+
     public var isProblem: Bool { severity != .notice }
 
     /// Causes come before their symptoms, and then the worst first. Notices are last.

@@ -27,6 +27,14 @@ public struct NodeHealth: Equatable, Sendable {
 
     public func has(_ code: Finding.Code) -> Bool { findings.contains { $0.code == code } }
 
+    /// This report with its findings dated by the reader's clock, of which the reporter's is this far ahead.
+    public func redated(clockLeadMilliseconds lead: Int64) -> NodeHealth {
+        guard abs(lead) >= Finding.skewMillisecondsMin else { return self }
+        var report = self
+        for index in findings.indices { report.findings[index].shiftStart(byMilliseconds: -lead) }
+        return report
+    }
+
     /// Clamps a time received from another node, so that differences of such times cannot overflow.
     public static func bounded(time: Int64) -> Int64 { min(max(time, 0), 1 << 48) }
 

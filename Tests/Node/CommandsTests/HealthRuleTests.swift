@@ -76,7 +76,8 @@ import Testing
             ]
             var observed = rules.map { (finding($0, on: "eu"), $1) }
             for index in observed.indices { observed[index].0.sinceUnixMilliseconds = seconds }
-            return history.update(holds ? observed : [], nowMilliseconds: seconds * 1000).map {
+            let now = seconds * 1000
+            return history.update(holds ? observed : [], nowMilliseconds: now, unixMilliseconds: now).map {
                 "\($0.code) \($0.sinceUnixMilliseconds)"
             }
         }

@@ -117,6 +117,28 @@ extension [Finding] {
         }
     }
 
+    @Test(
+        "A finding's start is by the clock of the node that is asked, whichever clock has been set",
+        arguments: [-40_000, 40_000] as [Int64])
+    func startOfFinding(errorMilliseconds: Int64) {
+        simulate(Layout()) { cluster in
+            cluster.ask(cluster[3], "CONFIG SET notify-keyspace-events KEA")
+            let start = cluster.nowMilliseconds
+            cluster.pass(milliseconds: 15_000)
+            cluster[3].machine.wallOffsetMilliseconds += errorMilliseconds
+            cluster.pass(milliseconds: 5000)
+            for asked in [cluster[1], cluster[3]] {
+                let reports = NodeHealth.all(in: cluster.ask(asked, "A2.HEALTH"), of: "")
+                let now = (cluster.ask(asked, "TIME").leaves.first.flatMap { Int64($0) } ?? 0) * 1000
+                let findings = reports.flatMap(\.findings).filter { $0.subject == "notify-keyspace-events" }
+                let errors = findings.map { now - $0.sinceUnixMilliseconds - (cluster.nowMilliseconds - start) }
+                cluster.expect(
+                    errors.count == 3 && errors.allSatisfy { abs($0) < 6000 },
+                    "at node \(asked.id) the ages are off by \(errors) ms")
+            }
+        }
+    }
+
     @Test("A group is reported while its consumers have stopped, and only then") func stoppedConsumers() {
         simulate(Layout(regions: [1], fsync: "everysec")) { cluster in
             let client = cluster.client(1)

@@ -1,5 +1,7 @@
 /// Gathering from nodes that answer late, wrongly or not at all: a row that says so, and never a hang.
 import A2Base
+import A2Health
+import A2OS
 import A2RESP
 import A2RESPClient
 import A2TestSupport
@@ -35,6 +37,22 @@ import Testing
         #expect(reading.nodes.allSatisfy(\.isAnswering) && reading.nodes[0].keys == 7)
         #expect(reading.link(reader: 0, writer: 2).lagMilliseconds == 4)
         for node in [first, second, third] { node.close() }
+    }
+
+    @Test("The age of a finding does not depend on its node's clock") func ageOfFinding() throws {
+        let information = "server_time_usec:90000000000\r\na2_version:0.1.0\r\na2_node_id:1\r\na2_name:one\r\n"
+        let node = try ViewScriptedNode { command in
+            switch command {
+            case "INFO": .bytes(ViewScriptedNode.bulk(information))
+            case "A2.PEERS": .bytes("*0\r\n")
+            case "A2.HEALTH":
+                .bytes("%1\r\n+nodes\r\n*1\r\n%1\r\n+findings\r\n*1\r\n%1\r\n+since-ms\r\n:82500000\r\n")
+            default: .bytes("%1\r\n+proto\r\n:3\r\n")
+            }
+        }
+        let finding = try #require(read(node.port).nodes.first?.findings.first)
+        #expect(finding.summary(nowUnixMilliseconds: SystemClock.wallMilliseconds).contains(" for 2 h:"))
+        node.close()
     }
 
     @Test("A node whose client address no peer knows is named as such")

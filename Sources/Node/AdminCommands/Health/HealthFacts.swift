@@ -53,9 +53,17 @@ struct HealthFacts {
         return Dictionary(uniqueKeysWithValues: pairs)
     }
 
-    /// The health reports of the peers. A silent peer's last report is left out, because it would look like a sign of
-    /// life.
-    var peerHealth: [NodeHealth] { peers.filter { !$0.isSilent }.compactMap { peerReports[$0.replica]?.health } }
+    /// The health reports of the peers, dated by this node's clock. A silent peer's last report is left out, because it
+    /// would look like a sign of life.
+    var peerHealth: [NodeHealth] {
+        peers.compactMap { peer in
+            guard !peer.isSilent, let report = peerReports[peer.replica] else { return nil }
+            // A report that has waited behind the peer's writes shows an old time, not a slow clock.
+            let lead = report.clockLeadMilliseconds
+            return report.health.redated(
+                clockLeadMilliseconds: lead > 0 ? lead : min(lead + (peer.lagMilliseconds ?? 0), 0))
+        }
+    }
 
     var backup: BackupReport { node.cluster.records.backup.withLock { $0 } }
     var steadyMilliseconds: Int64 { node.process.steadyMilliseconds() }
@@ -97,7 +105,9 @@ struct HealthFacts {
         var health = NodeHealth(name: name)
         health.region = settings.text(.region)
         health.unixMilliseconds = unixMilliseconds
-        health.findings = node.health.history.withLock { $0.update(observed, nowMilliseconds: now) }
+        health.findings = node.health.history.withLock {
+            $0.update(observed, nowMilliseconds: now, unixMilliseconds: unixMilliseconds)
+        }
         health.settings = comparedSettings
         health.figures = figures
         return health

@@ -19,9 +19,17 @@ public struct FindingHistory: Sendable {
     }
 
     private var entries: [Entry] = []
+    /// The wall clock by which the entries are dated, minus the monotonic clock.
+    private var clockOffsetMilliseconds: Int64 = 0
 
-    /// Takes the conditions that hold now, and returns the findings. The time is monotonic.
-    public mutating func update(_ observed: [(Finding, Timing)], nowMilliseconds now: Int64) -> [Finding] {
+    /// Takes the conditions that hold now, and returns the findings. `nowMilliseconds` is monotonic.
+    public mutating func update(
+        _ observed: [(Finding, Timing)], nowMilliseconds now: Int64, unixMilliseconds: Int64
+    ) -> [Finding] {
+        if case let step = unixMilliseconds - now - clockOffsetMilliseconds, abs(step) >= Finding.skewMillisecondsMin {
+            clockOffsetMilliseconds += step
+            for index in entries.indices { entries[index].finding.shiftStart(byMilliseconds: step) }
+        }
         var former = entries
         entries = observed.map { finding, timing in
             let index = former.firstIndex { $0.finding.code == finding.code && $0.finding.subject == finding.subject }

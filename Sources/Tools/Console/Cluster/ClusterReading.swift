@@ -98,6 +98,9 @@ public struct NodeReading: Equatable {
     /// The node answers at its client address.
     public var isDirect: Bool { !condition.isSilent && relay == nil }
 
+    /// `clockOffsetMilliseconds` as an integer that cannot make a time overflow; 0 if it is unknown.
+    var clockLeadMilliseconds: Int64 { Int64(min(max(clockOffsetMilliseconds ?? 0, -1e13), 1e13)) }
+
     var findings: [Finding] { healthReports.first?.findings ?? [] }
 
     var rejectsWrites: Bool { !writeGate.isEmpty || findings.contains(where: \.code.stopsWrites) }

@@ -90,9 +90,6 @@ final class GatheredNode {
             if !isNamed, reading.id != nil, new.isOutside(cluster: clusterID) {
                 return fail(NodeReading.strangerReason)
             }
-            if replies.count > 2, new.isAnswering {
-                new.healthReports = NodeHealth.all(in: replies[2].value, of: new.label)
-            }
             if replies.count > 2, new.isShard {
                 new.information.merge(replies[2].informationFields) { $1 }
                 new.healthReports = [new.foreignHealth]
@@ -106,6 +103,11 @@ final class GatheredNode {
             new.takeClock(
                 roundTripMicroseconds: (received - sent) / 1000,
                 middleUnixMicroseconds: SystemClock.wallMicroseconds - since)
+            if replies.count > 2, new.isAnswering {
+                new.healthReports = NodeHealth.all(in: replies[2].value, of: new.label).map {
+                    $0.redated(clockLeadMilliseconds: new.clockLeadMilliseconds)
+                }
+            }
             if !isRelayed {
                 new.clients =
                     max(new.clients, 0) - min(Int64(ClusterLink.openCount(to: link.address)), max(new.clients, 0))

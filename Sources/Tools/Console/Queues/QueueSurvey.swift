@@ -38,8 +38,7 @@ final class QueueSurvey: Survey {
         let holdsKeys = node.holdsKeys(forConsoleAt: address)
         let progress = progress[node.address] ?? Progress()
         self.progress[node.address] = progress
-        progress.server.now =
-            SystemClock.wallMilliseconds + Int64(min(max(node.clockOffsetMilliseconds ?? 0, -1e12), 1e12))
+        progress.server.now = SystemClock.wallMilliseconds + node.clockLeadMilliseconds
         guard progress.asked.isEmpty else { return progress.asked.map(\.words) }
         if node.isAnswering, node.number("blocked_clients") > 0 {
             progress.asked = [

@@ -143,7 +143,7 @@ final class PastSurvey: Survey {
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
         found[node.address] = (try replies[0].checked().elements ?? []).map { sample in
-            let end = sample.amount("unix-ms") - Int64(node.clockOffsetMilliseconds ?? 0)
+            let end = sample.amount("unix-ms") - node.clockLeadMilliseconds
             let length = max(sample.amount("length-ms"), 1)
             let behind = (sample["behind-ms"]?.members ?? []).map { (Int($0.name.amount), $0.value.amount) }
             return PastPeriod(
