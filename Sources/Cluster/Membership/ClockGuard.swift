@@ -136,7 +136,7 @@ public struct ClockGuard: Sendable {
                 Self.difference(lease, confirmedMilliseconds))
             if leaseLead > limitMilliseconds { return .refuseWrites(leaseText(leaseLead)) }
         }
-        return lead < -limitMilliseconds && isSlow(now) ? .behind(behindText(lead)) : .trusted
+        return isFarBehind(now) ? .behind(behindText(lead)) : .trusted
     }
 
     private mutating func noticeJump(_ offset: Int64, _ now: Moment) {
@@ -157,6 +157,11 @@ public struct ClockGuard: Sendable {
         let offset = Self.offset(now)
         return 2 * samples.count { Self.difference($0.offsetMilliseconds, offset) > Self.lagMillisecondsMax }
             > samples.count
+    }
+
+    /// Whether most peers' clocks are so far ahead that this node holds back their frames, or will within the limit.
+    public func isFarBehind(_ now: Moment) -> Bool {
+        isSlow(now) && (lead(of: Self.offset(now), heardAfter: nil) ?? 0) < -limitMilliseconds
     }
 
     /// The wall clock that most peers have reached, minus the local monotonic clock. Nil before any was heard.

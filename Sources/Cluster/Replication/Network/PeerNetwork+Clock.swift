@@ -62,9 +62,17 @@ extension PeerNetwork {
 struct HeartbeatDelay {
     private var last: (sentUnixMilliseconds: Int64, heardMilliseconds: Int64)?
     private(set) var delayMilliseconds: Int64 = 0
+    /// The earliest monotonic time at which the last heartbeat may have been sent; nil without `begin`.
+    private(set) var earliestSentMilliseconds: Int64?
 
     /// A clock that is being slewed loses up to one part in this many.
     private static let slewDivisor: Int64 = 60
+
+    /// Records the first reading of the peer's clock, which was sent after the link opened at `openedMilliseconds`.
+    mutating func begin(unixMilliseconds: Int64, openedMilliseconds: Int64, _ now: Moment) {
+        _ = note(unixMilliseconds: unixMilliseconds, now)
+        earliestSentMilliseconds = openedMilliseconds
+    }
 
     /// Records a heartbeat that was sent at the peer's `unixMilliseconds`. Returns how many milliseconds longer it took
     /// than the fastest heartbeat.
@@ -74,6 +82,12 @@ struct HeartbeatDelay {
             let passed = now.monotonicMilliseconds - last.heardMilliseconds
             let growth = passed - passed / Self.slewDivisor - (sent - last.sentUnixMilliseconds)
             delayMilliseconds = max(delayMilliseconds + growth, 0)
+            // A step of the peer's clock, in either direction, does not say how much later this heartbeat was sent.
+            if let earliest = earliestSentMilliseconds, case let later = earliest + sent - last.sentUnixMilliseconds,
+                later <= now.monotonicMilliseconds
+            {
+                earliestSentMilliseconds = later
+            }
         } else {
             delayMilliseconds = 0
         }

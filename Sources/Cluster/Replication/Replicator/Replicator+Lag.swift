@@ -32,8 +32,8 @@ extension Replicator {
     ) -> Int64 {
         let named = heartbeat.applied.first { $0.replica == replica }.map { Stamp(tick: $0.tick, replica: replica) }
         var transit = now.unixMilliseconds - max(sentUnixMilliseconds, named?.unixMilliseconds ?? 0)
-        if let lead = link.receiving.clockLeadMillisecondsMax {
-            transit = min(transit, now.monotonicMilliseconds - (sentUnixMilliseconds - lead))
+        if let earliest = link.receiving.heartbeatDelay.earliestSentMilliseconds {
+            transit = min(transit, now.monotonicMilliseconds - earliest)
         }
         let linkAge = now.monotonicMilliseconds - link.openedMilliseconds
         return min(max(transit, link.receiving.heartbeatDelay.delayMilliseconds), linkAge)
@@ -60,7 +60,7 @@ extension PeerLink {
         let arrival = Moment(
             unixMilliseconds: now.unixMilliseconds,
             monotonicMilliseconds: min(now.monotonicMilliseconds, openedMilliseconds + handshakeMilliseconds))
-        _ = receiving.heartbeatDelay.note(unixMilliseconds: unixMilliseconds, arrival)
-        receiving.clockLeadMillisecondsMax = min(max(unixMilliseconds, 0), 1 << 44) - openedMilliseconds
+        receiving.heartbeatDelay.begin(
+            unixMilliseconds: unixMilliseconds, openedMilliseconds: openedMilliseconds, arrival)
     }
 }

@@ -93,6 +93,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         report.placement = network.statedPlacement
         report.isDraining = network.membership.isDraining
         report.isExcluded = network.runs.standing.isExcluded
+        report.isClockFarBehind = network.clockGuard?.isFarBehind(now) == true
         report.readableLevel = settings.readableLevel
         report.clusterID = network.formation.clusterID
         report.isMember = network.formation.isMember

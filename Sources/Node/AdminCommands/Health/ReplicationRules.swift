@@ -109,8 +109,8 @@ let replicationRules: [FindingRule] = [
         code: "catching-up", severity: .warning, meaning: "The node is fetching writes that it has missed.",
         nextStep: "wait, and see the progress: a2 console :lag"
     ) { facts in
-        // A full disk pauses replication, so waiting would not help.
-        if facts.node.diskGate != nil { return [] }
+        // A full disk or a slow clock pauses replication, so waiting would not help.
+        if facts.node.diskGate != nil || facts.cluster.isClockFarBehind { return [] }
         let names = facts.peers.filter { $0.incoming == .syncing && facts.node.parked.isEmpty }.map(\.name)
         return .when(
             !names.isEmpty || facts.cluster.freshness == .behindSinceSeparation,

@@ -13,7 +13,9 @@ import Synchronization
 let resourceRules: [FindingRule] = [
     FindingRule(
         code: .notReady, severity: .warning,
-        meaning: "The node is loading its data, joining its cluster or catching up, or it lags or loses packets.",
+        meaning:
+            "The node is loading its data, joining its cluster or catching up; or it lags, loses packets or has a clock "
+            + "that is over a minute behind.",
         nextStep: "wait, and see the progress: a2 console :events"
     ) { facts in
         // Use a text of our own, because the LOADING error that clients get mentions Redis.
@@ -24,7 +26,14 @@ let resourceRules: [FindingRule] = [
         guard let obstacle = facts.node.serviceVerdict().obstacle, [.starting, .behind].contains(obstacle.cause) else {
             return []
         }
-        let advice = facts.cluster.stall == .packetLoss ? "check its network interface, cable and switch" : nil
+        let advice: String? =
+            if facts.cluster.isClockFarBehind {
+                "synchronize the clock of that machine; see Clocks in a2-replication(7)"
+            } else if facts.cluster.stall == .packetLoss {
+                "check its network interface, cable and switch"
+            } else {
+                nil
+            }
         return [Observation(evidence: withoutCode(obstacle.text), nextStep: advice)]
     },
     FindingRule(

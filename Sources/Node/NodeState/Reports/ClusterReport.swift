@@ -100,6 +100,8 @@ public struct ClusterReport: Sendable {
     /// Why this node has declared itself stalled and leaves its work to its peers; nil if it has not.
     public var stall: StallCause?
     public var freshness = Freshness.current
+    /// See `ClockGuard.isFarBehind`.
+    public var isClockFarBehind = false
     /// After a start or a pause, the monotonic time until which the node waits for its links to report the state of the
     /// peers.
     public var peersExpectedMilliseconds = Int64.min

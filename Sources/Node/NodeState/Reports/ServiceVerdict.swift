@@ -93,7 +93,9 @@ public struct ServiceVerdict: Sendable {
     }
 
     private static func impairment(_ report: ClusterReport) -> Fitness.Impairment {
-        if [.behindSinceStart, .behindSinceOutage].contains(report.freshness) { return .catchingUp }
+        if [.behindSinceStart, .behindSinceOutage].contains(report.freshness) || report.isClockFarBehind {
+            return .catchingUp
+        }
         return report.stall == .packetLoss ? .losesPackets : .none
     }
 
@@ -116,6 +118,8 @@ public struct ServiceVerdict: Sendable {
 
     private static func behind(_ fitness: Fitness, _ report: ClusterReport, _ peer: UInt8) -> Obstacle {
         switch fitness.impairment {
+        case .catchingUp where report.isClockFarBehind:
+            Obstacle(.behind, "ERR The clock of this node is so far behind that it holds back the writes of its peers")
         case .catchingUp: catchingUp(report)
         case .losesPackets: Obstacle(.behind, "ERR This node loses packets on the links to its peers")
         default:

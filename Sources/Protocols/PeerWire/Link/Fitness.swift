@@ -11,9 +11,9 @@ public struct Fitness: Equatable, Sendable {
     public enum Impairment: UInt8, Comparable, Sendable, CaseIterable {
         case none
         case losesPackets
-        /// The node lacks writes from the time of its own crash, pause or full disk.
+        /// The node lacks writes from the time of its own crash, pause or full disk, or because its clock is slow.
         case catchingUp
-        /// Its disk is full, or its clock is wrong.
+        /// Its disk is full, or its clock is ahead.
         case rejectsWrites
         /// The node is not ready, whatever the state of its peers.
         case outOfService

@@ -19,8 +19,8 @@ enum HealthPage {
         "The reply has the fields healthy, findings and nodes. findings lists each problem once, a cause above its consequences. "
             + "nodes has the name, region, own findings, load figures and remarks of each node, beginning with the one that "
             + "was asked. A finding has a code, a severity, the nodes that report it, a subject such as a peer or a "
-            + "keyspace, since-ms as a Unix time, its evidence, and the next step. shared is 1 if several nodes can "
-            + "see the same problem. key is null unless the finding is about a key and the user may read all keys. "
+            + "keyspace, since-ms as a Unix time by the clock of the node that was asked, its evidence, and the next "
+            + "step. shared is 1 if several nodes can see the same problem. key is null unless the finding is about a key and the user may read all keys. "
             + "Scripts should depend on the code, because the texts can change.",
     ]
 
@@ -33,8 +33,9 @@ enum HealthPage {
         "A node is not ready while it is expelled or refused, leaves the cluster, follows a Redis server, or lacks a "
             + "keyspace of its option strong.",
         "Other causes can strike all nodes at once. For these a node steps back only while it reaches a peer that is "
-            + "better off. From the worst to the mildest, they are: a stuck disk; a full disk or a wrong clock; "
-            + "catching up after its own crash, pause or disk fault; packet loss; and a lag beyond ready-lag-seconds. For "
+            + "better off. From the worst to the mildest, they are: a stuck disk; a full disk, or a clock that is over "
+            + "a minute ahead; catching up after its own crash, pause or disk fault, or a clock that is over a minute "
+            + "behind; packet loss; and a lag beyond ready-lag-seconds. For "
             + "five seconds after a start or a pause, a node that has not caught up assumes that there is such a peer.",
         "A node stays ready when it loses its peers, is overloaded or at maxmemory, or has a keyspace without a quorum. "
             + "These are only findings. A silent member does not count for ready-lag-seconds.",

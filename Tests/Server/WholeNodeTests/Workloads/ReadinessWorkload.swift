@@ -40,6 +40,8 @@ final class ReadinessWorkload: ClientWorkload {
     private static let adaptingMilliseconds: Int64 = 4000
     /// After a start or a pause, a node waits this long to hear from its peers.
     private static let graceMilliseconds: Int64 = 5000
+    /// No write takes this long to arrive over a link without a fault. The finding replication-lag begins here.
+    private static let calmLagMillisecondsMax: Int64 = 5000
 
     let cluster: SimulatedCluster
     private var lastNumber: Int64 = 0
@@ -74,6 +76,7 @@ final class ReadinessWorkload: ClientWorkload {
             if hasFullCopies {
                 judgeAgainstWrites(probe)
                 judgeAgainstBeacons(probe)
+                judgeInCalm(probe)
             }
             if !probe.isReady { judgeAbsence(probe) }
         }
@@ -170,6 +173,28 @@ final class ReadinessWorkload: ClientWorkload {
                     || !healthyPeers(of: node, since: returned).contains { $0 === peer },
                 "\(probe.text), although it has returned at \(returned), and lacks a write of node \(peer.id) from \(written)"
             )
+        }
+    }
+
+    /// While nothing but a slow clock has gone wrong, a ready node is up to date, and no other node reports a lag.
+    private func judgeInCalm(_ probe: Probe) {
+        let start = probe.startMilliseconds - Self.calmLagMillisecondsMax
+        let faults = disturbances(since: start)
+        let slowClocks = cluster.guarantees.clockErrors.filter { $0.milliseconds < 0 }
+        guard
+            faults.allSatisfy({ fault in
+                slowClocks.contains { fault.nodes == [$0.node] && fault.startMilliseconds == $0.period.lowerBound }
+            })
+        else { return }
+        let isSlow = faults.contains { $0.nodes == [probe.node.id] }
+        if !isSlow, let lag = probe.peers.compactMap({ $0["lag-ms"]?.integer }).max() {
+            cluster.expect(lag < Self.calmLagMillisecondsMax, "node \(probe.node.id) reports a false lag of \(lag) ms")
+        }
+        guard probe.isReady else { return }
+        for peer in healthyPeers(of: probe.node, since: start) {
+            let written = oldestMissing(of: peer, in: probe) ?? .max
+            cluster.expect(
+                written > start, "\(probe.text), although it lacks a write of node \(peer.id) from \(written)")
         }
     }
 
