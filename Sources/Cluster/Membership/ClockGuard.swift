@@ -153,15 +153,14 @@ public struct ClockGuard: Sendable {
 
     /// Whether most peers' clocks are so far ahead that keys with a short TTL, written here, would have expired there.
     /// A single peer is not enough while others agree with this node.
-    public func isSlow(_ now: Moment) -> Bool {
-        let offset = Self.offset(now)
-        return 2 * samples.count { Self.difference($0.offsetMilliseconds, offset) > Self.lagMillisecondsMax }
-            > samples.count
-    }
+    public func isSlow(_ now: Moment) -> Bool { trailsMostPeers(byMilliseconds: Self.lagMillisecondsMax, now) }
 
     /// Whether most peers' clocks are so far ahead that this node holds back their frames, or will within the limit.
-    public func isFarBehind(_ now: Moment) -> Bool {
-        isSlow(now) && (lead(of: Self.offset(now), heardAfter: nil) ?? 0) < -limitMilliseconds
+    public func isFarBehind(_ now: Moment) -> Bool { trailsMostPeers(byMilliseconds: limitMilliseconds, now) }
+
+    private func trailsMostPeers(byMilliseconds lag: Int64, _ now: Moment) -> Bool {
+        let offset = Self.offset(now)
+        return 2 * samples.count { Self.difference($0.offsetMilliseconds, offset) > lag } > samples.count
     }
 
     /// The wall clock that most peers have reached, minus the local monotonic clock. Nil before any was heard.
