@@ -374,9 +374,48 @@ import Testing
             for node in cluster.nodes { node.machine.wallOffsetMilliseconds += milliseconds }
             cluster.pass(milliseconds: 15_000)
             let lost = end - cluster.nowMilliseconds - (cluster.ask(cluster[1], "PTTL s:lock").integer ?? 0)
-            let truth = abs(lost) < 500 ? "keep their lengths" : "shortens its TTLs by \((lost + 500) / 1000) s"
-            let claim = cluster[1].log.last { $0.contains("TTLs") } ?? "nothing"
-            cluster.expect(claim.contains(truth), "the log says \(claim), not \(truth)")
+            let claim = cluster[1].log.last { $0.contains("the time of strong keyspace") } ?? "nothing"
+            cluster.expect(
+                abs(lost) < 500 && claim.contains("keep their lengths"),
+                "the TTL has lost \(lost) ms, and the log says \(claim)")
+        }
+    }
+
+    @Test(
+        "After all clocks were set, strong hashes and streams take and give Unix times", arguments: [-50_000, 50_000])
+    func unixTimes(stepMilliseconds: Int64) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            let node = cluster[1]
+            func expect(_ value: Int64?, near truth: Int64, _ what: String) {
+                cluster.expect(abs((value ?? .max) - truth) < 1000, "\(what) is \(value ?? -1) instead of \(truth)")
+            }
+            func idleMilliseconds() -> Int64? {
+                cluster.ask(node, "XPENDING s:jobs g - + 1").elements?.first?.elements?[2].integer
+            }
+            cluster.expectedErrors.append("clock")
+            cluster.ask(node, "SET s:lock me EX 600")
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds += stepMilliseconds }
+            cluster.pass(milliseconds: 8000)
+            let deadline = cluster.ask(node, "A2.META s:lock")["deadline-ms"]?.integer
+            expect(deadline, near: node.machine.unixMilliseconds + 592_000, "the deadline in A2.META")
+            for (source, target) in [("hash", "s:copy"), ("s:hash", "copy")] {
+                cluster.ask(node, "HSETEX \(source) EX 100 FIELDS 1 f v")
+                let payload = cluster.ask(node, "DUMP \(source)").bytes ?? []
+                let request = ["RESTORE", target, "0"].map { Array($0.utf8) } + [payload]
+                _ = try? cluster.client(1).connect().pipeline([request], timeoutMilliseconds: 10_000)
+                let left = cluster.ask(node, "HPTTL \(target) FIELDS 1 f").elements?.first?.integer
+                expect(left, near: 100_000, "the TTL of the field in \(target)")
+            }
+            cluster.ask(node, "XGROUP CREATE s:jobs g 0 MKSTREAM")
+            cluster.ask(node, "XCFGSET s:jobs IDMP-DURATION 30")
+            let ids = (0..<2).map { _ in cluster.ask(node, "XADD s:jobs IDMP shop 1 * f v").text ?? "" }
+            cluster.expect(ids[0] == ids[1], "an idempotent entry is added twice")
+            cluster.ask(node, "XREADGROUP GROUP g worker STREAMS s:jobs >")
+            let words = cluster.ask(node, "XINFO STREAM s:jobs FULL").leaves
+            let seen = words.firstIndex(of: "seen-time").flatMap { Int64(words[$0 + 1]) }
+            expect(seen, near: node.machine.unixMilliseconds, "the consumer's time")
+            cluster.ask(node, "XCLAIM s:jobs g worker 0 \(ids[0]) TIME \(node.machine.unixMilliseconds - 5000)")
+            expect(idleMilliseconds(), near: 5000, "the idle time")
         }
     }
 

@@ -7,7 +7,7 @@ public struct ExecutionContext: ~Copyable {
     /// Unix milliseconds, read once per loop iteration, so it is the same for every command of a batch. Deadlines are
     /// compared with it.
     public var nowMilliseconds: Int64 = 0 { didSet { wallMilliseconds = nowMilliseconds } }
-    /// The time for stamps, stream ids and relative TTLs. It differs from `nowMilliseconds` only after `replayPrimary`.
+    /// The time for stamps and relative TTLs. It differs from `nowMilliseconds` only after `replayPrimary`.
     public private(set) var wallMilliseconds: Int64 = 0
     /// The records of the frame being drafted.
     public var records = ByteBuffer(capacity: 4096)
@@ -53,6 +53,8 @@ public struct ExecutionContext: ~Copyable {
     /// How far `nowMilliseconds` and `wallMilliseconds` are ahead of Unix time. It is 0 except in a strong keyspace
     /// whose clocks were set.
     public var clockOffsetMilliseconds: Int64 = 0
+    /// The time of stream ids, consumers and pending entries. Clients and exports see these times as they are stored.
+    public var unixMilliseconds: Int64 { wallMilliseconds &- clockOffsetMilliseconds }
 
     /// Scratch buffer for rendering a value that is stored in another form.
     var text = ByteBuffer(capacity: 64)

@@ -7,7 +7,7 @@ public struct GroupHandle {
     public let name: [UInt8]
     public let start: GroupStart
 
-    private var nowMilliseconds: Int64 { stream.cells.key.context.pointee.wallMilliseconds }
+    private var nowMilliseconds: Int64 { stream.cells.key.context.pointee.unixMilliseconds }
 
     // MARK: delivered entries
 

@@ -24,7 +24,8 @@ public struct IdempotenceHandle {
     public var isUsed: Bool { hasOwnLimits || counts.added > 0 }
 
     private func isExpired(_ entry: StreamID) -> Bool {
-        entry.milliseconds <= UInt64(clamping: stream.cells.key.nowMilliseconds - Int64(limits.durationSeconds) * 1000)
+        let now = stream.cells.key.nowMilliseconds - stream.cells.key.context.pointee.clockOffsetMilliseconds
+        return entry.milliseconds <= UInt64(clamping: now - Int64(limits.durationSeconds) * 1000)
     }
 
     /// The id of the entry that an earlier XADD with this idempotent id has made; nil if there is no unexpired record.

@@ -23,9 +23,7 @@ public struct StreamHandle {
     /// readers that have passed the fence would miss the entry.
     public var currentID: StreamID {
         let promised = cells.key.isStandalone ? 0 : cells.key.partition.pointee.momentMilliseconds
-        let context = cells.key.context
-        return StreamID(
-            UInt64(max(context.pointee.wallMilliseconds &- context.pointee.clockOffsetMilliseconds, promised)), 0)
+        return StreamID(UInt64(max(cells.key.context.pointee.unixMilliseconds, promised)), 0)
     }
 
     // MARK: cells

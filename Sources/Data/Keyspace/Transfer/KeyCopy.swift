@@ -153,7 +153,7 @@ extension KeyCopy.Cell {
     fileprivate var byteCount: Int { 32 + name.count + (value?.count ?? 0) }
 
     fileprivate func deadline(at target: KeyHandle) -> Int64? {
-        deadline.map { shifted($0, by: target.context.pointee.clockOffsetMilliseconds) }
+        deadline.map(target.deadline(atUnixMilliseconds:))
     }
 
     fileprivate func isLive(at target: KeyHandle) -> Bool {
@@ -170,8 +170,14 @@ extension KeyCopy.Cell {
 }
 
 extension KeyHandle {
-    fileprivate func unixDeadline(_ deadline: Int64?) -> Int64? {
+    /// Converts a stored deadline to Unix time; see `ExecutionContext.clockOffsetMilliseconds`.
+    public func unixDeadline(_ deadline: Int64?) -> Int64? {
         deadline.map { shifted($0, by: -context.pointee.clockOffsetMilliseconds) }
+    }
+
+    /// The reverse of `unixDeadline`.
+    public func deadline(atUnixMilliseconds time: Int64) -> Int64 {
+        shifted(time, by: context.pointee.clockOffsetMilliseconds)
     }
 }
 

@@ -188,7 +188,7 @@ private func getWithTime(_ call: inout Invocation) throws(CommandError) {
     guard let description = key.describe() else { return call.reply.null() }
     call.reply.array(2)
     call.replyValue(value)
-    call.reply.integer(description.stamp.unixMilliseconds)
+    call.reply.integer(description.stamp.unixMilliseconds - call.timeOrigin(isRelative: false))
 }
 
 // MARK: A2.META
@@ -221,10 +221,10 @@ private func meta(_ call: inout Invocation) throws(CommandError) {
     call.reply.bulk("stamp")
     call.reply.bulk(description.stamp.description)
     call.reply.bulk("written-ms")
-    call.reply.integer(description.stamp.unixMilliseconds)
+    call.reply.integer(description.stamp.unixMilliseconds - call.timeOrigin(isRelative: false))
     call.reply.bulk("replica")
     call.reply.bulk(description.stamp.replica.description)
-    call.reply.field("deadline-ms", description.deadlineMilliseconds)
+    call.reply.field("deadline-ms", key.unixDeadline(description.deadlineMilliseconds))
     call.reply.bulk("size-bytes")
     call.reply.integer(description.footprintBytes)
     call.reply.bulk("value-bytes")

@@ -83,14 +83,14 @@ extension StreamClaim {
 
 extension Invocation {
     func newClaim(by consumer: ByteView) -> StreamClaim {
-        StreamClaim(consumer.array, node: node.id, at: nowMilliseconds, deliveries: 1)
+        StreamClaim(consumer.array, node: node.id, at: unixMilliseconds, deliveries: 1)
     }
 
     /// The rule for claiming the group's pending entries. The nodes that claim need not be those that read, so claiming
     /// has its own schedule of `Turns`.
     func reclaiming(in group: GroupHandle, idleMilliseconds: Int64) -> Reclaiming {
         let turns = (group.name + [0]).withView { self.turns(of: group.stream.cells.key, group: $0) }
-        return Reclaiming(idleMilliseconds: max(idleMilliseconds, 0), turns: turns, now: nowMilliseconds)
+        return Reclaiming(idleMilliseconds: max(idleMilliseconds, 0), turns: turns, now: unixMilliseconds)
     }
 
     fileprivate func group(of stream: StreamHandle?) throws(CommandError) -> GroupHandle {
@@ -127,7 +127,7 @@ private func pending(_ call: inout Invocation) throws(CommandError) {
     let low = try arguments.streamBound(first, isStart: true)
     let high = try arguments.streamBound(first + 1, isStart: false)
     let consumer = first + 3 < arguments.count ? arguments[first + 3].array : nil
-    let now = call.nowMilliseconds
+    let now = call.unixMilliseconds
     let group = try call.group(of: call.stream(1))
     let length = call.reply.beginDeferredArray()
     var count = 0
@@ -168,7 +168,7 @@ private func summarize(_ group: GroupHandle, _ reply: inout ReplyWriter) {
 @Sendable
 private func claim(_ call: inout Invocation) throws(CommandError) {
     let group = try call.group(of: call.streamToChange(1))
-    let now = call.nowMilliseconds
+    let now = call.unixMilliseconds
     let idle = try call.number(4, "min-idle-time")
     var ids = [StreamID]()
     var index = 5

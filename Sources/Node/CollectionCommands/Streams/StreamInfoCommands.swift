@@ -42,9 +42,9 @@ private func consumers(_ call: inout Invocation) throws(CommandError) {
     for (name, times, pending) in consumers {
         call.reply.begin(name, fields: 4)
         call.reply.field("pending", pending.count)
-        call.reply.field("idle", max(call.nowMilliseconds - times.seenMilliseconds, 0))
+        call.reply.field("idle", max(call.unixMilliseconds - times.seenMilliseconds, 0))
         call.reply.field(
-            "inactive", times.activeMilliseconds < 0 ? -1 : max(call.nowMilliseconds - times.activeMilliseconds, 0))
+            "inactive", times.activeMilliseconds < 0 ? -1 : max(call.unixMilliseconds - times.activeMilliseconds, 0))
     }
 }
 

@@ -229,7 +229,7 @@ extension Invocation {
         func show(_ entry: StreamEntry, _ former: StreamClaim?) {
             guard request.claimMilliseconds != nil else { return reply.entry(entry) }
             reply.entry(entry, extras: 2)
-            reply.integer(former?.idleMilliseconds(at: nowMilliseconds) ?? 0)
+            reply.integer(former?.idleMilliseconds(at: unixMilliseconds) ?? 0)
             reply.integer(former?.deliveries ?? 0)
         }
         for (entry, former) in idle { show(entry, former) }

@@ -70,6 +70,9 @@ public struct Invocation: ~Copyable {
     @inline(__always)
     public var nowMilliseconds: Int64 { context.pointee.wallMilliseconds }
 
+    /// See `ExecutionContext.unixMilliseconds`.
+    public var unixMilliseconds: Int64 { context.pointee.unixMilliseconds }
+
     /// The time that a command's time argument counts from: now if it is relative, and otherwise the Unix epoch on this
     /// executor's clock.
     @inline(__always)

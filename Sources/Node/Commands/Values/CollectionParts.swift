@@ -50,8 +50,9 @@ extension CollectionHandle {
         }
     }
 
-    /// Sets a hash field unless its deadline has already passed. A deadline of 0 means none.
-    private func setField(_ name: ByteView, _ value: ByteView, deadline: Int64) {
+    /// Sets a hash field unless its deadline, a Unix time, has already passed. A deadline of 0 means none.
+    private func setField(_ name: ByteView, _ value: ByteView, deadline unixDeadline: Int64) {
+        let deadline = unixDeadline > 0 ? key.deadline(atUnixMilliseconds: unixDeadline) : 0
         if deadline > 0, deadline <= key.nowMilliseconds { return }
         elementToChange(name).set(.bytes(value), deadline: deadline > 0 ? .at(milliseconds: deadline) : .none)
     }
@@ -61,10 +62,11 @@ extension RDBCollectionForm {
     /// Appends a hash in which some fields have deadlines.
     public static func append(fieldsOf hash: CollectionHandle, to output: inout ByteBuffer) {
         var earliest = Int64.max
-        hash.forEach { earliest = min(earliest, $0.deadlineMilliseconds ?? .max) }
+        hash.forEach { earliest = min(earliest, hash.key.unixDeadline($0.deadlineMilliseconds) ?? .max) }
         beginFields(hash.count, earliest, to: &output)
         hash.forEach { field in
-            field.withBytes { append(field.name, $0, field.deadlineMilliseconds, after: earliest, to: &output) }
+            let deadline = hash.key.unixDeadline(field.deadlineMilliseconds)
+            field.withBytes { append(field.name, $0, deadline, after: earliest, to: &output) }
         }
     }
 }
