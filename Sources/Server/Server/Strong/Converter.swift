@@ -257,8 +257,11 @@ final class Converter {
     private func write(_ batch: CopyBatch) -> [[UInt8]] {
         fail(batch.failure)
         let latest = Stamp(tick: batch.tick, replica: node.replica)
-        if latest.unixMilliseconds > SystemClock.wallMilliseconds + Self.clockLeadMillisecondsMax {
-            fail("the clock is far behind the time of the keyspace")
+        if case let lead = latest.unixMilliseconds - SystemClock.wallMilliseconds, lead > Self.clockLeadMillisecondsMax
+        {
+            fail(
+                "the clock is \(lead / 1000) s behind the keyspace's last write: correct it or, if all clocks were set "
+                    + "back, pause the keyspace's writes for that long")
         }
         if !waitBriefly(until: { mayWrite }) { fail("writes wait for the disk") }
         guard report.failure.isEmpty else { return [] }
