@@ -77,6 +77,9 @@ final class HostedKeyspace {
         nextTickMilliseconds = min(nextTickMilliseconds, steady + Self.tickMilliseconds)
     }
 
+    /// Makes an idle owner read the clocks soon. Its successor would take the jump for time that has passed.
+    func noteClockJump(at steady: Int64) { if owner != nil { noteActivity(at: steady) } }
+
     private var peerClocks: PeerClocks? { runner.clocks.requiring(voterNodes.count / 2 + 1) }
 
     /// A lower bound on the log's time at the monotonic time `steady`.

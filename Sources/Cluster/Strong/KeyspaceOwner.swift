@@ -114,13 +114,13 @@ final class KeyspaceOwner {
     func beginBatch(mayWrite: Bool) {
         let now = clock.timeMilliseconds
         let expires = state.partition.pointee.nextExpiryMilliseconds <= now && !faults.contains(.expiresWithoutEntry)
-        let hasStepped = exchange(&state.offsetMilliseconds, with: clock.offsetMilliseconds) != clock.offsetMilliseconds
+        let formerOffset = exchange(&state.offsetMilliseconds, with: clock.offsetMilliseconds)
+        let hasStepped = formerOffset != clock.offsetMilliseconds
         let hasNewLag = exchange(&state.lag, with: clock.lag) != clock.lag
         hasEntry =
             mayWrite || hasStepped || hasNewLag || expires && now - entryMilliseconds >= Self.readTimeMillisecondsMax
         if hasEntry || !expires { state.timeMilliseconds = now }
-        if hasStepped {
-            let account = clock.accountOfOffset(keyspace: state.definition.name)
+        if hasStepped, let account = clock.accountOfOffset(keyspace: state.definition.name, since: formerOffset) {
             runner.node.process.log(3, account + "; check the clocks of all nodes")
         }
         if hasEntry {

@@ -2,13 +2,14 @@
 ///
 /// It advances with the monotonic clock, and never falls. The median of the members' wall clocks steers it slowly, so one
 /// wrong clock has no effect. When that median jumps, as when the clock of a single node is set, the offset to Unix
-/// time changes instead, and every TTL keeps its length. Only if the median stays ahead, as after a suspension of the
-/// machines, does the time jump to it. Fewer clocks than a majority of the voters have no effect at all.
+/// time changes instead, and every TTL keeps its length. Fewer clocks than a majority of the voters have no effect at
+/// all.
 ///
 /// A new owner that hears only two clocks, which disagree, starts at the earlier one, so that no key expires early.
 ///
-/// Whatever has made the time lag, it does not jump while keys have TTLs that may have been set meanwhile. A lock that
-/// ends early can have two holders, whereas one that ends late only delays the next.
+/// A time that lags catches up only while no key has a TTL, or if it began among such clocks and nothing has been
+/// written since. A suspension of the machines looks like the correction of slow clocks, so it makes TTLs late: a lock
+/// that ends early can have two holders, whereas one that ends late only delays the next.
 import A2Base
 import A2Membership
 
@@ -30,6 +31,8 @@ public struct PeerClocks: Sendable {
     /// The latest reading at which most clocks agreed, with each other and with the recent readings.
     private var agreement: Reading?
     private var quorum = 1
+    /// The earliest time of the median at the last update, as its lead over the monotonic clock.
+    private var medianLeadMilliseconds: Int64?
 
     /// Readings that are closer together are kept as one.
     private static let readingMilliseconds: Int64 = 250
@@ -40,17 +43,25 @@ public struct PeerClocks: Sendable {
 
     public init() {}
 
-    public mutating func update(_ clocks: [ClosedRange<Int64>], _ now: Moment) {
+    /// Returns whether the median has jumped ahead, which each owner has to record before it is replaced.
+    public mutating func update(_ clocks: [ClosedRange<Int64>], _ now: Moment) -> Bool {
         earliest = clocks.map(\.lowerBound).sorted()
         latest = clocks.map(\.upperBound).sorted()
-        if isEmpty { return }
-        addReading(at: now)
+        if !isEmpty {
+            addReading(at: now)
+            reviewAgreement(at: now)
+        }
+        let lead = medianUnixMilliseconds(at: now).lowerBound - now.monotonicMilliseconds
+        return lead - (exchange(&medianLeadMilliseconds, with: lead) ?? lead) > LogClock.negligibleLagMilliseconds
+    }
+
+    private mutating func reviewAgreement(at now: Moment) {
         let steady = now.monotonicMilliseconds
         let time = confirmedUnixMilliseconds(at: now)
         if medianUnixMilliseconds(at: now).upperBound - time < LogClock.stepMilliseconds,
             laterMiddleClockMilliseconds(at: now) - time <= LogClock.negligibleLagMilliseconds
         {
-            agreement = Reading(steadyMilliseconds: steady, peerCount: clocks.count, leadMilliseconds: time - steady)
+            agreement = Reading(steadyMilliseconds: steady, peerCount: latest.count, leadMilliseconds: time - steady)
         }
     }
 
@@ -181,17 +192,14 @@ struct LogClock {
     private var readMilliseconds: Int64
     private var steeredMilliseconds: Int64
     private var steppedMilliseconds: Int64
-    /// The monotonic time of the last write that may have set one of the present TTLs.
-    private var writtenMilliseconds: Int64?
 
-    /// An error above this shows that a clock was set. A smaller one is corrected by at most a twentieth of the elapsed
+    /// A lead above this shows that a clock was set. A smaller one is corrected by at most a twentieth of the elapsed
     /// time.
     static let stepMilliseconds: Int64 = 1000
     private static let steeringDivisor: Int64 = 20
     /// The time may catch up by this much under any TTL, because clocks that are right differ a little too.
     fileprivate static let negligibleLagMilliseconds: Int64 = 100
-    /// The log's time jumps forward to a single clock, or to disagreeing clocks, only after lagging for this long. Such
-    /// a lag is real if the machine was suspended.
+    /// The log's time jumps forward to a single clock, or to disagreeing clocks, only after lagging for this long.
     private static let distrustMilliseconds: Int64 = 600_000
     /// The log's time jumps forward to a majority of agreeing clocks after lagging for this long. By then every clock
     /// has been read again, so the majority does not rest on the old reading of a clock that has been corrected.
@@ -227,37 +235,33 @@ struct LogClock {
     /// How far behind the clocks the next owner has to start, so that it shortens no TTL.
     var lag: LagBound { if case .binding(let lag) = doubt { lag } else { LagBound() } }
 
-    /// Says, for the node's log, what the last change of the offset has done to the TTLs.
-    func accountOfOffset(keyspace name: String) -> String {
-        func span(_ milliseconds: Int64) -> String {
-            abs(milliseconds) < 1000 ? "\(abs(milliseconds)) ms" : "\((abs(milliseconds) + 500) / 1000) s"
-        }
+    /// Says, for the node's log, what the last change of the offset has done to the TTLs; nil if it was small.
+    func accountOfOffset(keyspace name: String, since formerMilliseconds: Int64) -> String? {
+        guard abs(offsetMilliseconds - formerMilliseconds) > Self.stepMilliseconds else { return nil }
+        func span(_ milliseconds: Int64) -> String { "\((abs(milliseconds) + 500) / 1000) s" }
         let subject = "the time of strong keyspace \(name)"
         if jumpMilliseconds > 0 {
-            return "\(subject) has jumped ahead to follow the clocks, which shortens its TTLs by "
-                + span(jumpMilliseconds)
+            return "\(subject) has caught up with the clocks by \(span(jumpMilliseconds))"
         }
         if offsetMilliseconds >= 0 {
             return "a clock was set, and \(subject) now differs from Unix time by \(span(offsetMilliseconds)). "
                 + "Its TTLs keep their lengths"
         }
-        return "a clock was set, or the clocks disagreed at an election, and \(subject) is "
-            + "\(span(offsetMilliseconds)) behind. It catches up only when that shortens no newer TTL, and until "
-            + "then older TTLs can end that much late"
+        return "\(subject) is \(span(offsetMilliseconds)) behind the clocks. If those were set, its TTLs keep their "
+            + "lengths. If a machine was suspended, or the clocks disagreed at an election, older TTLs can end that "
+            + "much late"
     }
 
     /// Call after a write to a keyspace in which keys have TTLs.
     mutating func noteWriteBesideDeadlines() {
         if case .harmless(let lag) = doubt { doubt = .binding(lag) }
         keptOffsetMilliseconds = min(offsetMilliseconds, 0)
-        writtenMilliseconds = readMilliseconds
     }
 
     /// Call while no key has a TTL. The time may then catch up.
     mutating func noteNoDeadlines() {
         if case .binding(let lag) = doubt { doubt = .harmless(lag) }
         keptOffsetMilliseconds = 0
-        writtenMilliseconds = nil
     }
 
     /// How far the time would catch up if the later of the middle clocks were right; nil if that is negligible.
@@ -293,14 +297,14 @@ struct LogClock {
         let aim = isAgreed && peers.mayMiddleClocksBeEqual(at: now) ? now.unixMilliseconds : unixMilliseconds
         let error = median.nearest(to: aim) - unixMilliseconds
         // Steering would shorten the TTLs that count from a lagging time, so even a small lag becomes an offset.
-        let keepsLag = lag != LagBound() && error > Self.negligibleLagMilliseconds
-        if keepsLag || abs(error) > Self.stepMilliseconds {
+        let steered = -Self.stepMilliseconds...Self.negligibleLagMilliseconds
+        // A lag is given back in the same way, or clocks that go back and forth would add to it each time.
+        if !steered.contains(error) || offsetMilliseconds < 0 && error < -Self.negligibleLagMilliseconds {
             probe("the offset of a log's time changes")
             offsetMilliseconds -= error
-            if !keepsLag, abs(offsetMilliseconds) <= Self.stepMilliseconds { offsetMilliseconds = 0 }
-            // The readings of the other clocks arrive late, so the time may already have lagged at a recent write.
-            let hasRecentWrite = writtenMilliseconds.map { steady - $0 <= Self.confirmationMilliseconds } ?? false
-            keptOffsetMilliseconds = max(hasRecentWrite ? .min : keptOffsetMilliseconds, min(offsetMilliseconds, 0))
+            if steered.contains(-offsetMilliseconds) { offsetMilliseconds = 0 }
+            let mayCatchUp = if case .harmless(let lag) = doubt { error <= lag.milliseconds } else { false }
+            keptOffsetMilliseconds = max(mayCatchUp ? keptOffsetMilliseconds : .min, min(offsetMilliseconds, 0))
             steppedMilliseconds = steady
             jumpMilliseconds = 0
         } else if case let allowed = (steady - steeredMilliseconds) / Self.steeringDivisor, allowed > 0 {

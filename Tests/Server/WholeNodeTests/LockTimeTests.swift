@@ -9,6 +9,7 @@ import Testing
 private final class LockStory {
     private enum Step: CaseIterable {
         case lock, unlockAll, wait, waitLong, moveOwner, stopOrStart, killOrStart, restartOne, restartAll, setClock
+        case suspend
     }
 
     private struct Lock {
@@ -84,6 +85,14 @@ private final class LockStory {
             cluster.note("the clock of node 1 is off by \(error) ms")
             cluster[1].machine.wallOffsetMilliseconds += error - clockErrorMilliseconds
             clockErrorMilliseconds = error
+        case .suspend:
+            // The machine whose wall clock can be wrong is also the one whose monotonic clock stops.
+            guard absent == nil else { break }
+            let milliseconds = cluster.pick([400, 800, 2500, 4000])
+            cluster.suspend(cluster[1], milliseconds: milliseconds)
+            allowForLag(milliseconds: Int64(milliseconds))
+            cluster.pass(milliseconds: 20 + cluster.random(below: 500))
+            lock()
         }
     }
 
@@ -96,8 +105,12 @@ private final class LockStory {
     /// that. The story does not know whether an election has met a tie, so this bound is tight only with right clocks.
     private func allowForElection() {
         tieMilliseconds = max(tieMilliseconds, abs(clockErrorMilliseconds))
+        allowForLag(milliseconds: 3 * tieMilliseconds)
+    }
+
+    private func allowForLag(milliseconds: Int64) {
         for (index, lock) in locks.enumerated() {
-            let latest = lock.endMilliseconds.upperBound + 3 * tieMilliseconds
+            let latest = lock.endMilliseconds.upperBound + milliseconds
             locks[index].endMilliseconds = lock.endMilliseconds.lowerBound...latest
         }
     }
@@ -128,6 +141,14 @@ extension SimulatedCluster {
     fileprivate func lock() {
         ask(self[2], "EXISTS s:lock")
         ask(self[2], "SET s:lock \(nowMilliseconds + 100_000) PX 100000")
+    }
+
+    /// Pauses the node's machine together with its monotonic clock, as a hypervisor does.
+    fileprivate func suspend(_ node: SimulatedNode, milliseconds: Int) {
+        pause(node) {
+            pass(milliseconds: milliseconds)
+            node.machine.loseUptime(milliseconds: Int64(milliseconds))
+        }
     }
 
     fileprivate func checkLock(afterMilliseconds milliseconds: Int) {
@@ -169,15 +190,71 @@ extension SimulatedCluster {
 
     @Test(
         "A lock that is granted just as all clocks step forward keeps its length",
-        arguments: [0, 300, 2000])
-    func grantAfterStep(delayMilliseconds: Int) {
+        arguments: [0, 300, 2000], [false, true])
+    func grantAfterStep(delayMilliseconds: Int, losesOwner: Bool) {
         simulate(Layout(hasKeyspace: true)) { cluster in
             cluster.expectedErrors.append("clock")
             cluster.makeOwner(1)
             for node in cluster.nodes { node.machine.wallOffsetMilliseconds += 20_000 }
             cluster.pass(milliseconds: delayMilliseconds)
             cluster.lock()
+            if losesOwner { cluster.restart(cluster[1]) { cluster.checkLock(afterMilliseconds: 10_000) } }
             cluster.checkLock(afterMilliseconds: 10_000)
+        }
+    }
+
+    @Test("A lock keeps its length when slow clocks are corrected later", arguments: [700, 20_000])
+    func grantBeforeStep(stepMilliseconds: Int64) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.lock()
+            cluster.pass(milliseconds: 5000)
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds += stepMilliseconds }
+            cluster.checkLock(afterMilliseconds: 20_000)
+        }
+    }
+
+    @Test("An idle owner records a step of the clocks before it fails", arguments: [0, 1700, 3400])
+    func stepWhileIdle(phaseMilliseconds: Int) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.makeOwner(1)
+            cluster.lock()
+            cluster.pass(milliseconds: 10_000 + phaseMilliseconds)
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds += 20_000 }
+            cluster.pass(milliseconds: 2500)
+            cluster.crash([cluster[1]], losesPower: true) { cluster.checkLock(afterMilliseconds: 10_000) }
+        }
+    }
+
+    @Test("Clocks that go back and forth do not lengthen a lock") func backAndForth() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.lock()
+            for step: Int64 in [600, -600, 600, -600] {
+                for node in cluster.nodes { node.machine.wallOffsetMilliseconds += step }
+                cluster.checkLock(afterMilliseconds: 15_000)
+            }
+        }
+    }
+
+    @Test(
+        "A lock keeps its length although its owner's machine has just been suspended",
+        arguments: [600, 4000], [false, true])
+    func grantAfterSuspension(milliseconds: Int, stopsWallClock: Bool) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            // The suspension begins at different points between two readings of the clocks.
+            for phaseMilliseconds in [0, 170, 340] {
+                cluster.makeOwner(1)
+                cluster.pass(milliseconds: 5000 + phaseMilliseconds)
+                if stopsWallClock { cluster[1].machine.wallOffsetMilliseconds -= Int64(milliseconds) }
+                cluster.suspend(cluster[1], milliseconds: milliseconds)
+                // An owner that keeps its role, and whose clocks have both stopped, needs its next reading to know.
+                cluster.pass(milliseconds: stopsWallClock && milliseconds < 1000 ? 600 : 100)
+                cluster.lock()
+                cluster.restart(cluster[1]) { cluster.checkLock(afterMilliseconds: 15_000) }
+                if stopsWallClock { cluster[1].machine.wallOffsetMilliseconds += Int64(milliseconds) }
+            }
         }
     }
 

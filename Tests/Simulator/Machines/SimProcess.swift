@@ -27,7 +27,7 @@ public final class SimMachine {
     public var lacksDescriptors = false
     public var wallOffsetMilliseconds: Int64 = 0
     let network: SimNetwork
-    let uptimeAtStartNanoseconds: Int64
+    private(set) var uptimeAtStartNanoseconds: Int64
 
     public init(number: Int, _ network: SimNetwork) {
         self.number = number
@@ -39,6 +39,9 @@ public final class SimMachine {
     public var unixMilliseconds: Int64 {
         network.scheduler.nowNanoseconds / 1_000_000 + SimProcess.unixStartMilliseconds + wallOffsetMilliseconds
     }
+
+    /// Takes time from the monotonic clock, as a suspension does. Call at the end of a pause of at least that length.
+    public func loseUptime(milliseconds: Int64) { uptimeAtStartNanoseconds -= milliseconds * 1_000_000 }
 
     public var host: String { "127.0.1.\(number)" }
 }

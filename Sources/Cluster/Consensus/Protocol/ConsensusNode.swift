@@ -39,6 +39,8 @@ public final class ConsensusNode {
     private var progressMilliseconds: [UInt8: Int64] = [:]
 
     private static let roundTripMillisecondsMax: Int64 = 1250
+    /// A wall clock that moves this much against the monotonic one was set, or this machine was suspended.
+    private static let clockStepMilliseconds: Int64 = 100
 
     /// `isDurable` is false for a node whose disk is in memory.
     public init(
@@ -82,6 +84,9 @@ public final class ConsensusNode {
 
     /// Starts a turn at the given time. `nowMilliseconds` is monotonic and not negative.
     public func begin(nowMilliseconds: Int64, unixMilliseconds: Int64 = 0) {
+        let step = unixMilliseconds - self.unixMilliseconds - (nowMilliseconds - context.now)
+        // A suspension stops the monotonic clock, and so falsifies the readings of the other clocks.
+        if unixMilliseconds > 0, step > Self.clockStepMilliseconds { pingDueMilliseconds = .min }
         context.now = nowMilliseconds
         self.unixMilliseconds = max(unixMilliseconds, 0)
     }
@@ -103,7 +108,7 @@ public final class ConsensusNode {
         }
         if now >= pingDueMilliseconds {
             pingDueMilliseconds = now + context.settings.reportMilliseconds
-            for node in context.linkedNodes { context.send(.ping(sentMilliseconds: now), to: node) }
+            context.ping()
             context.announceClocks()
         }
         let isTick = now >= tickDueMilliseconds
@@ -383,7 +388,9 @@ public final class ConsensusNode {
                 context.links[Int(node)]?.clockMilliseconds = clock
             }
             context.links[Int(node)]?.confirmedMilliseconds = min(sent, context.now)
-            if link.clockMilliseconds == nil { context.announceClocks() }
+            let hasJumped = link.clockMilliseconds.map { clock.lowerBound - $0.upperBound > Self.clockStepMilliseconds }
+            if hasJumped == true { context.clockJumpMilliseconds = min(sent, context.now) }
+            if hasJumped != false { context.announceClocks() }
             // A pause of either process must not count as distance: the estimate falls at once, and rises slowly.
             let sample = min(max(context.now - sent, 0), Self.roundTripMillisecondsMax)
             let estimate = link.roundTripMilliseconds.map { min(sample, $0 + (sample - $0 + 7) / 8) }

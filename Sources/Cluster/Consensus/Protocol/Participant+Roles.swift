@@ -29,7 +29,7 @@ extension Participant {
     }
 
     func stand(above ballot: Ballot) {
-        promise(Ballot(counter: max(ballot, log.promised).number + 1, voter: log.id))
+        claim(Ballot(counter: max(ballot, log.promised).number + 1, voter: log.id))
         role = .candidate(Candidacy(log))
     }
 
@@ -39,8 +39,14 @@ extension Participant {
         guard log.promised == last.ballot, log.last == last, last.ballot.voter != log.id, log.isVoter else { return }
         log.commit(through: last.index)
         let isDistant = context.faults.contains(.succeedsUnderDistantBallot)
-        promise(isDistant ? Ballot(counter: last.ballot.number + 9, voter: log.id) : last.ballot.passed(to: log.id))
+        claim(isDistant ? Ballot(counter: last.ballot.number + 9, voter: log.id) : last.ballot.passed(to: log.id))
         role = .successor
+    }
+
+    private func claim(_ ballot: Ballot) {
+        promise(ballot)
+        // The answers precede the votes, so the new owner learns of a suspension of its machine before it serves.
+        context.ping()
     }
 
     /// Passes the ownership to `successor` without waiting for the disk, which may hang. No process resumes a ballot
@@ -294,7 +300,7 @@ extension Participant {
         if tenure.handOver.isActive {
             feed.stop()
             if feed.canServe(ballot), let successor = tenure.handOver.readySuccessor { return handOver(to: successor) }
-        } else if tenure.ownership.isEstablished, feed.canServe(ballot) {
+        } else if tenure.ownership.isEstablished, feed.canServe(ballot), !context.awaitsClocks {
             tenure.serviceCount += 1
             feed.serve(ballot)
         }

@@ -43,6 +43,9 @@ final class ProtocolContext {
     var isRetiring = false
     var votingRight = VotingRight.granted
     var load = KeyspaceLoad()
+    private var pingedMilliseconds: Int64?
+    /// When the last ping was sent whose answer showed that a clock had jumped ahead.
+    var clockJumpMilliseconds: Int64?
 
     #if DEBUG
         var faults = ConsensusFaults.injected
@@ -89,6 +92,19 @@ final class ProtocolContext {
     /// Whether every message that the linked nodes sent before the given time has arrived.
     func hasHeardLinks(since milliseconds: Int64) -> Bool {
         linkedNodes.allSatisfy { (links[Int($0)]?.confirmedMilliseconds ?? .max) >= milliseconds }
+    }
+
+    /// Pings all linked nodes, unless this turn has done so. Their answers renew the readings of their clocks.
+    func ping() {
+        guard exchange(&pingedMilliseconds, with: now) != now else { return }
+        for node in linkedNodes { send(.ping(sentMilliseconds: now), to: node) }
+    }
+
+    /// Whether one clock has just jumped ahead, and others have yet to be read again. If they have jumped too, this
+    /// machine was suspended, and their old readings would outvote the true time.
+    var awaitsClocks: Bool {
+        guard let jump = clockJumpMilliseconds, now - jump < settings.electionMilliseconds else { return false }
+        return !hasHeardLinks(since: jump)
     }
 
     func announceClocks() {

@@ -42,7 +42,7 @@ private struct RunQueue: Sendable {
             add(event, to: slot)
         case .received(let bytes, _):
             if case .runner(let id) = ReceivingThread(bytes), let slot = slotsByID[id] { add(event, to: slot) }
-        case .clocks(let bounds): clocks.update(bounds, now)
+        case .clocks(let bounds): if clocks.update(bounds, now) { for slot in slots { add(event, to: slot) } }
         default: for slot in slots { add(event, to: slot) }
         }
     }
