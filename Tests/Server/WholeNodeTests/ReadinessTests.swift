@@ -146,6 +146,18 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("Of two nodes, the one with the right clock stays ready") func twoClocks() {
+        let scenario = Scenario(
+            layout: Layout(regions: [1, 1]), clients: [.readiness],
+            faults: [
+                [
+                    Incident(.clockLeap, at: .node(1), milliseconds: 15_000),
+                    Incident(.isolation, at: .node(2), milliseconds: 3000),
+                ]
+            ], thinkMilliseconds: 15)
+        for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
+    }
+
     @Test("Beside a slow clock, each node's readiness and lag are true") func slowClockUnderLoad() {
         let scenario = Scenario(
             layout: Layout(), clients: [.readiness],

@@ -93,7 +93,8 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         report.placement = network.statedPlacement
         report.isDraining = network.membership.isDraining
         report.isExcluded = network.runs.standing.isExcluded
-        report.isClockFarBehind = network.clockGuard?.isFarBehind(now) == true
+        // Of two nodes, the one whose clock is ahead takes the blame, and rejects writes.
+        report.isClockFarBehind = network.members.present.count > 2 && network.clockGuard?.isFarBehind(now) == true
         report.readableLevel = settings.readableLevel
         report.clusterID = network.formation.clusterID
         report.isMember = network.formation.isMember
