@@ -98,6 +98,17 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         #expect(unrelated.excuse(forFailureOf: Story.call(.spread, after: 2500)) == nil)
     }
 
+    @Test("A node that loses packets may need the holder of another region, but only beside a second fault")
+    func standInsOfLossyNode() {
+        var story = Story(copies: 1).with(.slowness, links: [Link(3, 1), Link(3, 2)])
+        story.guarantees.placements[0].regions = [1: 0, 2: 0, 3: 1]
+        story.guarantees.placements[0].held = [1: PartitionSet(0), 2: PartitionSet(1), 3: .all]
+        let call = Story.call(.spread, after: 2500)
+        #expect(story.with(.outage, [1]).guarantees.excuse(forFailureOf: call) != nil)
+        #expect(story.guarantees.excuse(forFailureOf: call) == nil)
+        #expect(story.with(.outage, [2]).guarantees.excuse(forFailureOf: call) == nil)
+    }
+
     @Test("A reader behind a slow link may briefly miss the writes of its other peers") func heldFrames() {
         let guarantees = Story(copies: nil).with(.slowness, links: [Link(1, 3)]).guarantees
         let write = Story.call(.local, at: 2, after: 30_000)

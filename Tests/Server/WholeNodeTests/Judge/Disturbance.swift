@@ -62,8 +62,13 @@ struct Disturbance {
     var period: ClosedRange<Int64> { startMilliseconds...endMilliseconds }
 
     /// The node that cannot be dialled, which is the one that all affected links share; nil for any other disturbance.
-    var undialableNode: Int? {
-        guard kind == .halfFailure, links.count > 1 else { return nil }
+    var undialableNode: Int? { kind == .halfFailure ? commonEnd : nil }
+
+    /// The node that leaves its keys to others although it runs, because it cannot be dialled or loses packets.
+    var withdrawnNode: Int? { kind == .halfFailure || kind == .slowness ? commonEnd : nil }
+
+    private var commonEnd: Int? {
+        guard links.count > 1 else { return nil }
         return links.first?.ends.first { node in links.allSatisfy { $0.ends.contains(node) } }
     }
 

@@ -165,9 +165,9 @@ struct Guarantees {
         }
         guard service == .spread else { return [] }
         let holders = places.flatMap { $0.holders(of: request.partitions, inRegion: nil) }
-        // A node that cannot be dialled has lost all its links for a moment. That affects its own keys only if another
-        // fault strikes one of their other holders, or its link to one.
-        let others = faults.filter { $0.undialableNode != request.node }
+        // A node that cannot be dialled has lost all its links for a moment, and one that loses packets is left out.
+        // That affects its own keys only if another fault strikes one of their other holders, or its link to one.
+        let others = faults.filter { $0.withdrawnNode != request.node }
         let lacksStandIn = others.count < faults.count && others.contains { $0.involves(Set(holders + [request.node])) }
         return isCatchingUp || lacksStandIn ? holders : []
     }
