@@ -3,6 +3,7 @@
 /// A hand goes round the tables of a partition. Each step samples a few eligible keys and spills the coldest of them.
 /// It also marks the slots of the stubs that it passes, so that later rounds skip them without a cache miss.
 import A2Base
+import A2CIntrinsics
 import A2CRDT
 
 struct SpillHand {
@@ -237,6 +238,9 @@ extension Partition {
         /// Spills every eligible key, for tests. Does nothing unless the store `spillsAll`.
         public mutating func rehearseSpilling() {
             guard let store = pages.coldStore, store.spillsAll, draftStamp.isZero else { return }
+            // The rehearsal's visits do not count, because tests bound the work that a release build does.
+            let visits = a2_visits().pointee
+            defer { a2_visits().pointee = visits }
             settleTouched(.zero)
             let rule = SpillRule(store, nowMilliseconds: .min)
             var record = ByteBuffer()
