@@ -174,8 +174,26 @@ extension SimulatedCluster {
         simulate(layout) { cluster in
             cluster.pass(milliseconds: 6000 + cluster.random(below: 500))
             cluster.ask(cluster[1], "A2.KEYSPACE OWNER s 1")
-            cluster.expectRecovery(at: [2]) { cluster.inject(.undialable, node: 2, milliseconds: 7000) }
-            cluster.expect(cluster[1].hasLogged("only through node"), "no tunnel has replaced the standby")
+            func hasRaced() -> Bool {
+                let paths = cluster[1].log.filter { $0.contains("node 2") && $0.contains("this node") }
+                return zip(paths, paths.dropFirst()).contains {
+                    $0.contains("cannot dial") && $1.contains("only through node")
+                }
+            }
+            // Node 2 dials node 1 late, so that a tunnel is often under way when it opens its first standby.
+            for round in 0..<30 where !hasRaced() {
+                cluster.expectRecovery(at: [2]) {
+                    let path = cluster.network.path(from: 2, to: 1)
+                    let usual = exchange(&path.delayMicroseconds, with: (200 + round % 3 * 150) * 1000)
+                    cluster.concurrently {
+                        cluster.pass(milliseconds: 150)
+                        path.delayMicroseconds = usual
+                    }
+                    cluster.inject(.undialable, node: 2, milliseconds: 7000)
+                }
+                cluster.pass(milliseconds: 3000)
+            }
+            cluster.expect(hasRaced(), "no tunnel has replaced the standby")
         }
     }
 
