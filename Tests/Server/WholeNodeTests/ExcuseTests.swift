@@ -104,7 +104,9 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
         story.guarantees.placements[0].regions = [1: 0, 2: 0, 3: 1]
         story.guarantees.placements[0].held = [1: PartitionSet(0), 2: PartitionSet(1), 3: .all]
         let call = Story.call(.spread, after: 2500)
-        #expect(story.with(.outage, [1]).guarantees.excuse(forFailureOf: call) != nil)
+        let withOutage = story.with(.outage, [1]).guarantees
+        #expect(withOutage.excuse(forFailureOf: call) == .takeover)
+        #expect(withOutage.excuse(forFailureOf: Story.call(.spread, after: 15_100)) == nil)
         #expect(story.guarantees.excuse(forFailureOf: call) == nil)
         #expect(story.with(.outage, [2]).guarantees.excuse(forFailureOf: call) == nil)
     }

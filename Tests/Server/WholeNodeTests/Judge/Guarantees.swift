@@ -95,9 +95,9 @@ struct Guarantees {
         if service == .migrated { return hasMissedSwitch(request.node, recent, places) ? .stuckMigration : nil }
         let impairing = recent.filter { $0.impairment.contains(now) }
         let used = nodes(usedFor: service, by: request, places, impairing)
-        let standIns = standIns(for: service, request, places, impairing)
-        for disturbance in impairing
-        where disturbance.involves(disturbance.period.overlaps(request.time) ? used.union(standIns) : used) {
+        for disturbance in impairing {
+            let standIns = standIns(for: service, request, struckBy: disturbance, places, impairing)
+            guard disturbance.involves(used.union(standIns)) else { continue }
             if let excuse = excuse(whileAdaptingTo: disturbance, during: request.time, places, impairing) {
                 return excuse
             }
@@ -155,21 +155,25 @@ struct Guarantees {
         }
     }
 
-    /// The holders in all regions, if the client's node may be catching up after a network partition; otherwise none.
+    /// The holders in all regions, if `fault` may delay the request on its way to one that stands in for the client's
+    /// node; otherwise none. A node needs a stand-in while it catches up after a network partition.
     private func standIns(
-        for service: Service, _ request: Request, _ places: ArraySlice<Placement>, _ faults: [Disturbance]
+        for service: Service, _ request: Request, struckBy fault: Disturbance, _ places: ArraySlice<Placement>,
+        _ faults: [Disturbance]
     ) -> [Int] {
         let isCatchingUp = faults.contains { cut in
             cut.kind == .cutLinks && cut.endMilliseconds < request.time.lowerBound
                 && cut.links.contains { $0.ends.contains(request.node) } && !places.allSatisfy { $0.bridges(cut) }
         }
-        guard service == .spread else { return [] }
+        guard service == .spread, fault.period.overlaps(request.time) else { return [] }
         let holders = places.flatMap { $0.holders(of: request.partitions, inRegion: nil) }
         // A node that cannot be dialled has lost all its links for a moment, and one that loses packets is left out.
         // That affects its own keys only if another fault strikes one of their other holders, or its link to one.
         let others = faults.filter { $0.withdrawnNode != request.node }
         let lacksStandIn = others.count < faults.count && others.contains { $0.involves(Set(holders + [request.node])) }
-        return isCatchingUp || lacksStandIn ? holders : []
+        // The excuse is that of the other fault, and ends with its takeover, however long the packets are lost.
+        let isOwnLoss = fault.kind == .slowness && fault.withdrawnNode == request.node
+        return isCatchingUp || lacksStandIn && !isOwnLoss ? holders : []
     }
 
     /// The excuse for a call made while the other nodes are still noticing a fault and routing around it; nil if there
