@@ -16,6 +16,19 @@ final class HostedKeyspace {
         case owner(KeyspaceOwner)
     }
 
+    /// A log time, and a monotonic time at which the log had at least reached it. It is a lower bound, because an entry
+    /// is applied after it is written.
+    private struct Milestone {
+        let timeMilliseconds: Int64
+        let steadyMilliseconds: Int64
+        /// See `PeerClocks.driftMilliseconds`.
+        let driftMilliseconds: Int64
+
+        func ageMilliseconds(at steady: Int64, _ clocks: borrowing PeerClocks) -> Int64 {
+            steady - steadyMilliseconds + clocks.driftMilliseconds - driftMilliseconds
+        }
+    }
+
     let id: KeyspaceID
     let state: KeyspaceState
     private let scope: KeyspaceScope
@@ -37,9 +50,7 @@ final class HostedKeyspace {
     private var hasUnstartedReads = false
     /// The monotonic time of the last order or request.
     private var activeMilliseconds: Int64 = 0
-    /// A log time, and a monotonic time at which the log had at least reached it. It is a lower bound, because an entry
-    /// is applied after it is written.
-    private var reached: (timeMilliseconds: Int64, steadyMilliseconds: Int64)?
+    private var reached: Milestone?
     /// The state's offset to Unix time, and a monotonic time since which it has not changed.
     private var knownOffset: (milliseconds: Int64, sinceSteadyMilliseconds: Int64)?
     private var voterNodes: [UInt8] = []
@@ -77,28 +88,44 @@ final class HostedKeyspace {
         nextTickMilliseconds = min(nextTickMilliseconds, steady + Self.tickMilliseconds)
     }
 
-    /// Makes an idle owner read the clocks soon. Its successor would take the jump for time that has passed.
+    /// Makes an idle owner read the clocks soon. A successor that has not seen the jump would take it for time that
+    /// has passed, and a restore needs it in the log.
     func noteClockJump(at steady: Int64) { if owner != nil { noteActivity(at: steady) } }
 
     private var peerClocks: PeerClocks? { runner.clocks.requiring(voterNodes.count / 2 + 1) }
 
     /// A lower bound on the log's time at the monotonic time `steady`.
     private func timeMilliseconds(at steady: Int64) -> Int64 {
-        max(state.timeMilliseconds, reached.map { $0.timeMilliseconds + steady - $0.steadyMilliseconds } ?? 0)
+        max(
+            state.timeMilliseconds,
+            reached.map { $0.timeMilliseconds + $0.ageMilliseconds(at: steady, runner.clocks) } ?? 0)
+    }
+
+    private func noteReached(_ time: Int64, at steady: Int64) {
+        reached = Milestone(
+            timeMilliseconds: time, steadyMilliseconds: steady, driftMilliseconds: runner.clocks.driftMilliseconds)
     }
 
     /// Updates `reached` from the state's time. Entries that are applied late, such as the last ones of a dead owner,
     /// are ignored; otherwise the duration of the election would be added to every TTL. An entry counts as late if it
-    /// makes the log's time a tenth slower than the monotonic clock, which `LogClock` never is.
+    /// makes the log's time a tenth slower than the members' clocks, which `LogClock` never is.
     private func noteTimeOfState(at steady: Int64) {
-        if let (time, then) = reached, state.timeMilliseconds - time < (steady - then) * 9 / 10 { return }
-        reached = (state.timeMilliseconds, steady)
+        if let reached,
+            state.timeMilliseconds - reached.timeMilliseconds < reached.ageMilliseconds(at: steady, runner.clocks) * 9
+                / 10
+        {
+            return
+        }
+        noteReached(state.timeMilliseconds, at: steady)
     }
 
-    /// The Unix time by the last agreement of the clocks; nil if a clock may have been set since. `reached` is no
-    /// substitute: after a restart, it lags by as long as the log had been idle.
+    /// The Unix time to which the state's offset refers: that of the clocks' agreement at the last entry. The last
+    /// owner may not have recorded a later jump. Nil if the clocks have not agreed since the offset changed.
+    ///
+    /// `reached` is no substitute: after a restart, it lags by as long as the log had been idle.
     private func agreedUnixMilliseconds(at now: Moment) -> Int64? {
-        knownOffset.flatMap { peerClocks?.agreedUnixMilliseconds(at: now, readAfter: $0.sinceSteadyMilliseconds) }
+        guard let since = knownOffset?.sinceSteadyMilliseconds else { return nil }
+        return peerClocks?.agreedUnixMilliseconds(at: now, asOf: reached?.steadyMilliseconds ?? since, readAfter: since)
     }
 
     func follow(_ order: RunnerOrder, _ now: Moment, snapshotBucketsMax: Int) throws(ReplayFailure) {
@@ -110,7 +137,7 @@ final class HostedKeyspace {
         if hasNewOffset { knownOffset = (state.offsetMilliseconds, steady) }
         switch order {
         case .reset, .close: break
-        case .finishLoading: reached = (state.timeMilliseconds, steady)
+        case .finishLoading: noteReached(state.timeMilliseconds, at: steady)
         case .load: report(.loaded)
         case .apply(let entries, let index):
             // An owner that followed a slow clock has set TTLs by a time that is earlier than `reached`.
@@ -178,7 +205,7 @@ final class HostedKeyspace {
         if let owner {
             owner.readClock(now, peerClocks)
             runner.fullVoter = runner.node.memory.firstFullPeer(among: voterNodes)
-            reached = (owner.timeMilliseconds, steady)
+            noteReached(owner.timeMilliseconds, at: steady)
         }
         if isIndexing {
             _ = state.partition.pointee.orderedNames(database: state.definition.database, bucketsMax: 256)

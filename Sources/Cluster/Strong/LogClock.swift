@@ -1,9 +1,8 @@
 /// The time that an owner writes into entries, by which keys expire.
 ///
-/// It advances with the monotonic clock, and never falls. The median of the members' wall clocks steers it slowly, so one
-/// wrong clock has no effect. When that median jumps, as when the clock of a single node is set, the offset to Unix
-/// time changes instead, and every TTL keeps its length. Fewer clocks than a majority of the voters have no effect at
-/// all.
+/// It advances at the pace of the median of the members' wall clocks, and never falls, so one wrong clock has no effect.
+/// When that median jumps, as when the clock of a single node is set, the offset to Unix time changes instead, and every
+/// TTL keeps its length. With fewer clocks than a majority of the voters, only the monotonic clock advances it.
 ///
 /// A new owner that hears only two clocks, which disagree, starts at the earlier one, so that no key expires early.
 ///
@@ -11,6 +10,7 @@
 /// written since. A suspension of the machines looks like the correction of slow clocks, so it makes TTLs late: a lock
 /// that ends early can have two holders, whereas one that ends late only delays the next.
 import A2Base
+import A2Consensus
 import A2Membership
 
 /// The wall clocks of the other reachable members, as in `ConsensusEvent.clocks`.
@@ -23,19 +23,29 @@ public struct PeerClocks: Sendable {
         var leadMilliseconds: Int64
     }
 
+    /// A period in which most clocks agreed, with each other and with the recent readings, and did not jump.
+    private struct Agreement {
+        let sinceSteadyMilliseconds: Int64
+        var last: Reading
+    }
+
     private var earliest: [Int64] = []
     private var latest: [Int64] = []
     /// The readings of the last `confirmationMilliseconds`, and the last earlier one for each number of peers; oldest
     /// first.
     private var readings: [Reading] = []
-    /// The latest reading at which most clocks agreed, with each other and with the recent readings.
-    private var agreement: Reading?
+    /// Oldest first.
+    private var agreements: [Agreement] = []
     private var quorum = 1
-    /// The earliest time of the median at the last update, as its lead over the monotonic clock.
+    /// The lead of the median over the monotonic clock. It moves only as far as the bounds of the median force it to.
     private var medianLeadMilliseconds: Int64?
+    /// How much the median has gained on the monotonic clock, without its jumps. NTP slews the monotonic clock together
+    /// with the wall clock, by up to a twelfth.
+    private(set) var driftMilliseconds: Int64 = 0
 
     /// Readings that are closer together are kept as one.
     private static let readingMilliseconds: Int64 = 250
+    private static let agreementCountMax = 8
     /// A clock that is this far behind the log is wrong. One wrong clock puts the log ahead by a round trip at most.
     private static let refutationMilliseconds: Int64 = 60_000
     /// Stamps have no room for a later time.
@@ -43,25 +53,42 @@ public struct PeerClocks: Sendable {
 
     public init() {}
 
-    /// Returns whether the median has jumped ahead, which each owner has to record before it is replaced.
+    /// Returns whether the median has jumped, which each owner has to record before it is replaced.
     public mutating func update(_ clocks: [ClosedRange<Int64>], _ now: Moment) -> Bool {
         earliest = clocks.map(\.lowerBound).sorted()
         latest = clocks.map(\.upperBound).sorted()
+        let expected = medianLeadMilliseconds.map { now.monotonicMilliseconds + $0 } ?? now.unixMilliseconds
+        let gain = medianUnixMilliseconds(at: now).nearest(to: expected) - expected
+        medianLeadMilliseconds = expected + gain - now.monotonicMilliseconds
+        let hasJumped = abs(gain) > LogClock.negligibleLagMilliseconds
         if !isEmpty {
+            if !hasJumped { addDrift(milliseconds: gain) }
             addReading(at: now)
             reviewAgreement(at: now)
         }
-        let lead = medianUnixMilliseconds(at: now).lowerBound - now.monotonicMilliseconds
-        return lead - (exchange(&medianLeadMilliseconds, with: lead) ?? lead) > LogClock.negligibleLagMilliseconds
+        return hasJumped
+    }
+
+    private mutating func addDrift(milliseconds: Int64) {
+        driftMilliseconds += milliseconds
+        for index in readings.indices { readings[index].leadMilliseconds += milliseconds }
+        for index in agreements.indices { agreements[index].last.leadMilliseconds += milliseconds }
     }
 
     private mutating func reviewAgreement(at now: Moment) {
         let steady = now.monotonicMilliseconds
         let time = confirmedUnixMilliseconds(at: now)
-        if medianUnixMilliseconds(at: now).upperBound - time < LogClock.stepMilliseconds,
+        guard medianUnixMilliseconds(at: now).upperBound - time < LogClock.stepMilliseconds,
             laterMiddleClockMilliseconds(at: now) - time <= LogClock.negligibleLagMilliseconds
-        {
-            agreement = Reading(steadyMilliseconds: steady, peerCount: latest.count, leadMilliseconds: time - steady)
+        else { return }
+        let lead = time - steady
+        if let last = agreements.last?.last, abs(lead - last.leadMilliseconds) <= LogClock.negligibleLagMilliseconds {
+            agreements[agreements.count - 1].last = Reading(
+                steadyMilliseconds: steady, peerCount: max(last.peerCount, latest.count), leadMilliseconds: lead)
+        } else {
+            let reading = Reading(steadyMilliseconds: steady, peerCount: latest.count, leadMilliseconds: lead)
+            agreements.append(Agreement(sinceSteadyMilliseconds: steady, last: reading))
+            if agreements.count > Self.agreementCountMax { agreements.removeFirst() }
         }
     }
 
@@ -116,15 +143,17 @@ public struct PeerClocks: Sendable {
         return time
     }
 
-    /// The time on which most clocks last agreed, continued with the monotonic clock. It decides at an election at which
-    /// only a right and a wrong clock are left.
+    /// The time on which most clocks agreed at the monotonic time `then`, or soonest after it, continued with the
+    /// monotonic clock. It decides at an election at which only a right and a wrong clock are left, and leaves out the
+    /// jumps of the clocks since `then`.
     ///
-    /// Nil unless every clock of that agreement was read after the monotonic time `steady`.
-    func agreedUnixMilliseconds(at now: Moment, readAfter steady: Int64) -> Int64? {
-        guard let agreement, agreement.peerCount + 1 >= quorum,
-            agreement.steadyMilliseconds - steady > LogClock.confirmationMilliseconds
-        else { return nil }
-        return now.monotonicMilliseconds + agreement.leadMilliseconds
+    /// An agreement counts only if each of its clocks was read after the monotonic time `steady`.
+    func agreedUnixMilliseconds(at now: Moment, asOf then: Int64, readAfter steady: Int64) -> Int64? {
+        let counted = agreements.filter {
+            $0.last.peerCount + 1 >= quorum && $0.last.steadyMilliseconds - steady > LogClock.confirmationMilliseconds
+        }
+        let agreement = counted.last { $0.sinceSteadyMilliseconds <= then } ?? counted.first
+        return agreement.map { now.monotonicMilliseconds + $0.last.leadMilliseconds }
     }
 
     /// The earliest time that the later of the two middle clocks may show, or the median of an odd number.
@@ -192,13 +221,15 @@ struct LogClock {
     private var readMilliseconds: Int64
     private var steeredMilliseconds: Int64
     private var steppedMilliseconds: Int64
+    /// `PeerClocks.driftMilliseconds` at the last reading with a quorum of clocks.
+    private var driftMilliseconds: Int64?
 
     /// A lead above this shows that a clock was set. A smaller one is corrected by at most a twentieth of the elapsed
     /// time.
     static let stepMilliseconds: Int64 = 1000
     private static let steeringDivisor: Int64 = 20
-    /// The time may catch up by this much under any TTL, because clocks that are right differ a little too.
-    fileprivate static let negligibleLagMilliseconds: Int64 = 100
+    /// The time may catch up by this much under any TTL.
+    fileprivate static let negligibleLagMilliseconds = ConsensusNode.clockToleranceMilliseconds
     /// The log's time jumps forward to a single clock, or to disagreeing clocks, only after lagging for this long.
     private static let distrustMilliseconds: Int64 = 600_000
     /// The log's time jumps forward to a majority of agreeing clocks after lagging for this long. By then every clock
@@ -214,7 +245,7 @@ struct LogClock {
         agreedUnixMilliseconds: Int64? = nil, _ now: Moment, _ peers: PeerClocks?
     ) {
         let confirmed = peers?.confirmedUnixMilliseconds(at: now, after: timeMilliseconds - offsetMilliseconds)
-        let wall = [confirmed, agreedUnixMilliseconds].compactMap(\.self).max()
+        let wall = agreedUnixMilliseconds ?? confirmed
         self.timeMilliseconds = max(timeMilliseconds, wall.map { $0 + offsetMilliseconds - lag.milliseconds } ?? 0)
         self.offsetMilliseconds = offsetMilliseconds
         // The log does not say whether TTLs depend on the offset.
@@ -222,6 +253,7 @@ struct LogClock {
         readMilliseconds = now.monotonicMilliseconds
         steeredMilliseconds = now.monotonicMilliseconds
         steppedMilliseconds = now.monotonicMilliseconds
+        driftMilliseconds = peers?.driftMilliseconds
         if lag != LagBound() {
             doubt = .binding(lag)
         } else if agreedUnixMilliseconds == nil, let peers, let lag = possibleLag(at: now, peers) {
@@ -287,6 +319,10 @@ struct LogClock {
     /// Advances the time with the monotonic clock, and steers it towards the members' median. `peers` is nil without a
     /// quorum of clocks; there is no steering then.
     mutating func advance(to now: Moment, _ peers: PeerClocks?) {
+        // The drift counts as elapsed time. If it is negative, the time may stand still for a moment.
+        if let drift = peers?.driftMilliseconds {
+            readMilliseconds -= drift - (exchange(&driftMilliseconds, with: drift) ?? drift)
+        }
         let steady = max(now.monotonicMilliseconds, readMilliseconds)
         let elapsed = steady - exchange(&readMilliseconds, with: steady)
         timeMilliseconds += elapsed

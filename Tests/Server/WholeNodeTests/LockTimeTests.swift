@@ -5,11 +5,11 @@ import A2Simulator
 import A2TestSupport
 import Testing
 
-/// Three voters, of which at most one stays down, and always the same one can have a wrong clock.
+/// Three voters, of which at most one stays down, and always the same one can have a clock that differs from the others'.
 private final class LockStory {
     private enum Step: CaseIterable {
         case lock, unlockAll, wait, waitLong, moveOwner, stopOrStart, killOrStart, restartOne, restartAll, setClock
-        case suspend
+        case suspend, setAllClocks, slewClock
     }
 
     private struct Lock {
@@ -93,7 +93,28 @@ private final class LockStory {
             allowForLag(milliseconds: Int64(milliseconds))
             cluster.pass(milliseconds: 20 + cluster.random(below: 500))
             lock()
+        case .setAllClocks: if absent == nil { setAllClocks() }
+        case .slewClock:
+            guard absent == nil else { break }
+            cluster.pass(milliseconds: 2000)
+            let milliseconds: Int64 = cluster.pick([-1500, -300, 300, 1500])
+            cluster.slew(cluster[1], milliseconds: milliseconds)
+            clockErrorMilliseconds += milliseconds
         }
+    }
+
+    /// Steps all clocks while every voter runs. If the clocks agree, one voter, which may be the owner, can fail in the
+    /// same moment.
+    private func setAllClocks() {
+        cluster.pass(milliseconds: 5000)
+        let step: Int64 = cluster.pick([-20_000, -700, 300, 700, 20_000])
+        cluster.note("all clocks step by \(step) ms")
+        for node in cluster.members { node.machine.wallOffsetMilliseconds += step }
+        if clockErrorMilliseconds == 0, cluster.random(below: 2) == 0 { take(.killOrStart) }
+        lock()
+        // The keyspace's time gives up a lead of less than a second by running slower, which takes up to 20 seconds.
+        if step < 0 { allowForLag(milliseconds: min(-step, 1000)) }
+        cluster.pass(milliseconds: 20_000)
     }
 
     private func end(_ node: SimulatedNode, isOrderly: Bool) {
@@ -141,6 +162,13 @@ extension SimulatedCluster {
     fileprivate func lock() {
         ask(self[2], "EXISTS s:lock")
         ask(self[2], "SET s:lock \(nowMilliseconds + 100_000) PX 100000")
+    }
+
+    /// Slews the clocks of the node's machine, and waits until that is done.
+    func slew(_ node: SimulatedNode, milliseconds: Int64) {
+        note("the clocks of node \(node.id) are slewed by \(milliseconds) ms")
+        node.machine.slew(milliseconds: milliseconds)
+        pass(milliseconds: Int(abs(milliseconds) * SimMachine.slewDivisor))
     }
 
     /// Pauses the node's machine together with its monotonic clock, as a hypervisor does.
@@ -224,6 +252,41 @@ extension SimulatedCluster {
             for node in cluster.nodes { node.machine.wallOffsetMilliseconds += 20_000 }
             cluster.pass(milliseconds: 2500)
             cluster.crash([cluster[1]], losesPower: true) { cluster.checkLock(afterMilliseconds: 10_000) }
+        }
+    }
+
+    @Test(
+        "A lock keeps its length when the clocks step forward during a long election",
+        arguments: [0, 2000], [[20_000, 20_000], [700, 700], [20_000, 25_000]])
+    func stepDuringElection(delayMilliseconds: Int, stepsMilliseconds: [Int64]) {
+        simulate(Layout(hasKeyspace: true, options: ["strong-election-timeout=10000"])) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.makeOwner(1)
+            cluster.lock()
+            cluster.pass(milliseconds: 10_000)
+            cluster.pause(cluster[1]) {
+                cluster.pass(milliseconds: delayMilliseconds)
+                for (id, step) in zip([2, 3], stepsMilliseconds) { cluster[id].machine.wallOffsetMilliseconds += step }
+                cluster[1].machine.wallOffsetMilliseconds += stepsMilliseconds[0]
+                cluster.checkLock(afterMilliseconds: 30_000)
+            }
+            cluster.checkLock(afterMilliseconds: 10_000)
+        }
+    }
+
+    @Test("A lock keeps its length while NTP corrects one machine", arguments: [1, 2], [-3000, 3000])
+    func slew(id: Int, milliseconds: Int64) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.makeOwner(1)
+            cluster[id].machine.wallOffsetMilliseconds -= milliseconds
+            cluster.pass(milliseconds: 5000)
+            cluster.lock()
+            cluster.slew(cluster[id], milliseconds: milliseconds)
+            cluster.checkLock(afterMilliseconds: 5000)
+            cluster.makeOwner(2)
+            cluster.checkLock(afterMilliseconds: 0)
+            cluster.checkLock(afterMilliseconds: 20_000)
         }
     }
 

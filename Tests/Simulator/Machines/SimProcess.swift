@@ -28,6 +28,11 @@ public final class SimMachine {
     public var wallOffsetMilliseconds: Int64 = 0
     let network: SimNetwork
     private(set) var uptimeAtStartNanoseconds: Int64
+    /// The last slew: when it began, how far it goes, and how far the earlier ones went.
+    private var lastSlew = (startNanoseconds: Int64(0), totalNanoseconds: Int64(0), formerNanoseconds: Int64(0))
+
+    /// chrony's default limit on the rate of a slew is one part in this many.
+    public static let slewDivisor: Int64 = 12
 
     public init(number: Int, _ network: SimNetwork) {
         self.number = number
@@ -37,7 +42,20 @@ public final class SimMachine {
     }
 
     public var unixMilliseconds: Int64 {
-        network.scheduler.nowNanoseconds / 1_000_000 + SimProcess.unixStartMilliseconds + wallOffsetMilliseconds
+        let now = network.scheduler.nowNanoseconds
+        return slewed(now) / 1_000_000 + SimProcess.unixStartMilliseconds + wallOffsetMilliseconds
+    }
+
+    /// Begins to move both clocks gradually, as NTP does, which takes `slewDivisor` times as long.
+    public func slew(milliseconds: Int64) {
+        let now = network.scheduler.nowNanoseconds
+        lastSlew = (now, milliseconds * 1_000_000, slewed(now) - now)
+    }
+
+    /// The simulation's time plus all that has been slewed until then.
+    func slewed(_ nanoseconds: Int64) -> Int64 {
+        let (start, total, former) = lastSlew
+        return nanoseconds + former + total.signum() * min(max(nanoseconds - start, 0) / Self.slewDivisor, abs(total))
     }
 
     /// Takes time from the monotonic clock, as a suspension does. Call at the end of a pause of at least that length.
@@ -149,10 +167,11 @@ public final class SimProcess: SystemCalls {
     // MARK: Time, threads and signals
 
     public var wallNanoseconds: Int64 {
-        scheduler.readClock() + (Self.unixStartMilliseconds + machine.wallOffsetMilliseconds) * 1_000_000
+        machine.slewed(scheduler.readClock()) + (Self.unixStartMilliseconds + machine.wallOffsetMilliseconds)
+            * 1_000_000
     }
 
-    public var monotonicNanoseconds: Int64 { scheduler.readClock() + machine.uptimeAtStartNanoseconds }
+    public var monotonicNanoseconds: Int64 { machine.slewed(scheduler.readClock()) + machine.uptimeAtStartNanoseconds }
     public var coreCount: Int { machine.coreCount }
 
     public func randomBytes(_ count: Int) -> [UInt8] { (0..<count).map { _ in UInt8(scheduler.random.below(256)) } }

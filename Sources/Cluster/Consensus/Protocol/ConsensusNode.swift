@@ -39,8 +39,9 @@ public final class ConsensusNode {
     private var progressMilliseconds: [UInt8: Int64] = [:]
 
     private static let roundTripMillisecondsMax: Int64 = 1250
-    /// A wall clock that moves this much against the monotonic one was set, or this machine was suspended.
-    private static let clockStepMilliseconds: Int64 = 100
+    /// Clocks that are right may differ by this much. A wall clock that moves further against the monotonic one was
+    /// set, or this machine was suspended.
+    public static let clockToleranceMilliseconds: Int64 = 100
 
     /// `isDurable` is false for a node whose disk is in memory.
     public init(
@@ -85,8 +86,9 @@ public final class ConsensusNode {
     /// Starts a turn at the given time. `nowMilliseconds` is monotonic and not negative.
     public func begin(nowMilliseconds: Int64, unixMilliseconds: Int64 = 0) {
         let step = unixMilliseconds - self.unixMilliseconds - (nowMilliseconds - context.now)
-        // A suspension stops the monotonic clock, and so falsifies the readings of the other clocks.
-        if unixMilliseconds > 0, step > Self.clockStepMilliseconds { pingDueMilliseconds = .min }
+        // A suspension stops the monotonic clock, and so falsifies the readings of the other clocks. After a step in
+        // either direction, the others may have been set too.
+        if unixMilliseconds > 0, abs(step) > Self.clockToleranceMilliseconds { pingDueMilliseconds = .min }
         context.now = nowMilliseconds
         self.unixMilliseconds = max(unixMilliseconds, 0)
     }
@@ -388,7 +390,9 @@ public final class ConsensusNode {
                 context.links[Int(node)]?.clockMilliseconds = clock
             }
             context.links[Int(node)]?.confirmedMilliseconds = min(sent, context.now)
-            let hasJumped = link.clockMilliseconds.map { clock.lowerBound - $0.upperBound > Self.clockStepMilliseconds }
+            let hasJumped = link.clockMilliseconds.map {
+                clock.lowerBound - $0.upperBound > Self.clockToleranceMilliseconds
+            }
             if hasJumped == true { context.clockJumpMilliseconds = min(sent, context.now) }
             if hasJumped != false { context.announceClocks() }
             // A pause of either process must not count as distance: the estimate falls at once, and rises slowly.
