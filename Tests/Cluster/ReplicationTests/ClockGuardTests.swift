@@ -41,6 +41,16 @@ private func hear(_ guarding: inout ClockGuard, _ ahead: [Int64], second: Int64,
         #expect(!guarding.isTooFarAhead(.zero, at(0)))
     }
 
+    @Test("A clock is far behind only if most of the peers that it has heard say so") func farBehind() {
+        func isFarBehind(peersAhead: [Int64]) -> Bool {
+            var guarding = ClockGuard(at(0))
+            hear(&guarding, peersAhead, second: 1, now: at(1))
+            return guarding.isFarBehind(at(1))
+        }
+        for peers: [Int64] in [[61], [61, 61], [0, 61, 61]] { #expect(isFarBehind(peersAhead: peers)) }
+        for peers: [Int64] in [[], [0, 61], [60, 60], [0, 0, 61, 61]] { #expect(!isFarBehind(peersAhead: peers)) }
+    }
+
     @Test("Leading the median by more than a minute refuses writes, until the clock is set right")
     func lead() {
         var guarding = ClockGuard(at(0, wall: 70))

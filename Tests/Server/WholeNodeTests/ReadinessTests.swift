@@ -230,6 +230,18 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A clock that NTP has slewed does not pass for a lag", arguments: [-8000, 8000] as [Int64])
+    func lagAfterSlew(milliseconds: Int64) {
+        simulate(Layout()) { cluster in
+            cluster[1].machine.wallOffsetMilliseconds -= milliseconds
+            cluster.pass(milliseconds: 3000)
+            cluster.slew(cluster[1], milliseconds: milliseconds)
+            cluster.expect(forMilliseconds: 3000, "a node reports a lag") {
+                [(1, 2), (2, 1)].allSatisfy { (cluster.lagMilliseconds(of: $0, behind: $1) ?? .max) < 1500 }
+            }
+        }
+    }
+
     @Test("A node lags behind a new member whose first heartbeat has not arrived") func lagBeforeFirstHeartbeat() {
         simulate(Layout(regions: [1], options: ["ready-lag-seconds=5"])) { cluster in
             let joiner = cluster.addNode(inRegion: 0)

@@ -64,14 +64,26 @@ struct HeartbeatDelay {
     private(set) var delayMilliseconds: Int64 = 0
     /// The earliest monotonic time at which the last heartbeat may have been sent; nil without `begin`.
     private(set) var earliestSentMilliseconds: Int64?
+    /// A fence of this node, and a monotonic time at which no later one had been issued.
+    private var awaited: (fenceTick: UInt64, milliseconds: Int64)?
 
-    /// A clock that is being slewed loses up to one part in this many.
+    /// Clocks whose rates differ by up to one part in this many add no delay. See `noteFence` for faster slews.
     private static let slewDivisor: Int64 = 60
 
     /// Records the first reading of the peer's clock, which was sent after the link opened at `openedMilliseconds`.
     mutating func begin(unixMilliseconds: Int64, openedMilliseconds: Int64, _ now: Moment) {
         _ = note(unixMilliseconds: unixMilliseconds, now)
         earliestSentMilliseconds = openedMilliseconds
+    }
+
+    /// Limits the delay of the last heartbeat, which was sent after the fence of this node that it names. That takes no
+    /// wall clock, and so removes what a slewed clock has added. `ownTick` is this node's latest fence.
+    mutating func noteFence(namedTick: UInt64, ownTick: UInt64, _ now: Moment) {
+        if let awaited {
+            guard namedTick > awaited.fenceTick else { return }
+            delayMilliseconds = min(delayMilliseconds, now.monotonicMilliseconds - awaited.milliseconds)
+        }
+        awaited = (max(ownTick, namedTick), now.monotonicMilliseconds)
     }
 
     /// Records a heartbeat that was sent at the peer's `unixMilliseconds`. Returns how many milliseconds longer it took

@@ -13,7 +13,9 @@ extension Replicator {
     func date(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
         guard !heartbeat.isSign, let peer = link.peerReplica else { return }
         let sentUnixMilliseconds = min(max(heartbeat.unixMilliseconds, 0), 1 << 44)
-        let sent = now.monotonicMilliseconds - transitMilliseconds(of: heartbeat, sentUnixMilliseconds, link, now)
+        let named = heartbeat.applied.first { $0.replica == replica }.map { Stamp(tick: $0.tick, replica: replica) }
+        link.receiving.heartbeatDelay.noteFence(namedTick: named?.tick ?? 0, ownTick: fences[replica].tick, now)
+        let sent = now.monotonicMilliseconds - transitMilliseconds(sentUnixMilliseconds, after: named, link, now)
         // The peer makes a heartbeat within one interval after it has sent the one before.
         let earliest = link.receiving.lastBeat?.sentMilliseconds ?? link.openedMilliseconds
         var made = min(sent, earliest + heartbeatIntervalMilliseconds)
@@ -28,9 +30,8 @@ extension Replicator {
     /// bounds limit the error: the transit is at least the heartbeat's delay beyond earlier ones, and the heartbeat was
     /// sent after the fence of this node that it names.
     private func transitMilliseconds(
-        of heartbeat: Heartbeat, _ sentUnixMilliseconds: Int64, _ link: PeerLink, _ now: Moment
+        _ sentUnixMilliseconds: Int64, after named: Stamp?, _ link: PeerLink, _ now: Moment
     ) -> Int64 {
-        let named = heartbeat.applied.first { $0.replica == replica }.map { Stamp(tick: $0.tick, replica: replica) }
         var transit = now.unixMilliseconds - max(sentUnixMilliseconds, named?.unixMilliseconds ?? 0)
         if let earliest = link.receiving.heartbeatDelay.earliestSentMilliseconds {
             transit = min(transit, now.monotonicMilliseconds - earliest)
