@@ -124,13 +124,12 @@ public struct BackupCatalog {
     }
 
     /// Verifies the backup's objects up to the first shipment that reaches `time`, and writes their files into `copy`,
-    /// if there is one. Returns the Unix time at which the last object's files were listed. Returns nil if an object is
-    /// damaged; the backup then ends before it, and `copy` is unusable.
+    /// if there is one. Returns nil if an object is damaged; the backup then ends before it, and `copy` is unusable.
     public mutating func unpack(
         _ backup: BackupIndex, untilUnixMilliseconds time: Int64, keys: [KeyPair], into copy: DirectoryCopy?,
         progress: (_ addedBytes: Int) -> Void
-    ) throws -> Int64? {
-        var listed = backup.fromUnixMilliseconds
+    ) throws -> BackupListing? {
+        var listing = BackupListing(lastUnixMilliseconds: backup.fromUnixMilliseconds)
         var intact: (number: Int, untilUnixMilliseconds: Int64)?
         var checkpoints: [String: [UInt8]] = [:]
         do {
@@ -143,6 +142,7 @@ public struct BackupCatalog {
                         replaced[path] = checkpoints.updateValue(bytes.array, forKey: path)
                     }
                     try copy?.write(bytes, to: path, at: offset)
+                    if number == 0, let copy { listing.fullFileBytes["\(copy.path)/\(path)"] = offset + bytes.count }
                     progress(bytes.count)
                 }
                 // A time before the new snapshot of a strong keyspace has to be replayed from the former one.
@@ -153,13 +153,14 @@ public struct BackupCatalog {
                     try former.withView { try copy?.write($0, to: String(name), at: 0) }
                 }
                 if number > 0 { intact = (number, times.until) }
-                listed = times.listed
+                if number == 1 { listing.firstShipmentUnixMilliseconds = times.listed }
+                listing.lastUnixMilliseconds = times.listed
             }
         } catch BackupFailure.damaged(let reason) {
             noteDamage(reason, in: backup.id, intact: intact)
             return nil
         }
-        return listed
+        return listing
     }
 
     /// Added to the numbers in the names of shipped checkpoints, so that they sort after those of the full backup,

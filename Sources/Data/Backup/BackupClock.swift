@@ -16,7 +16,7 @@ public struct BackupClock {
     public static let precisionMilliseconds: Int64 = 50
     private static let agreementMilliseconds: Int64 = 500
     /// How long a jump must last to count as a correction, with and without a second clock that confirms it.
-    private static let probationMilliseconds: (confirmed: Int64, alone: Int64) = (5000, 600_000)
+    public static let probationMilliseconds: (confirmed: Int64, alone: Int64) = (5000, 600_000)
     /// A first reading is refused only for a difference this large, at which the nodes already stop each other's writes.
     private static let disputeMilliseconds: Int64 = 60_000
 
@@ -69,6 +69,20 @@ public struct BackupClock {
     }
 }
 
+/// When the files of an unpacked backup were listed.
+public struct BackupListing {
+    var lastUnixMilliseconds: Int64
+    var firstShipmentUnixMilliseconds = Int64.max
+    /// The length that each file had in the full backup, by its path in the copy.
+    var fullFileBytes: [String: Int] = [:]
+
+    /// Whether the batch at this place is dated later than it can have been written, because the full backup has it. The
+    /// clocks were then set back before that backup began.
+    public func isPostdated(_ unixMilliseconds: Int64, in path: String, at offset: Int) -> Bool {
+        unixMilliseconds > firstShipmentUnixMilliseconds && offset < fullFileBytes[path] ?? 0
+    }
+}
+
 /// Relates the times in the log of a backup, which are those of the node's own clock, to the times of the backups.
 ///
 /// A scope has the lead that the clock had at the end of its first shipment. If the clock jumped during that shipment,
@@ -79,8 +93,8 @@ public struct BatchClock {
     /// From the start of the scope to the end of the log.
     private let unixMilliseconds: Range<Int64>
 
-    /// `listed` is the time at which the files of the log's last object were listed.
-    public init(of backup: BackupIndex, at time: Int64, listedUnixMilliseconds listed: Int64) {
+    public init(of backup: BackupIndex, at time: Int64, _ listing: BackupListing) {
+        let listed = listing.lastUnixMilliseconds
         let scopes = backup.scopes.prefix { $0.afterUnixMilliseconds < time }
         leadMilliseconds = scopes.last?.scope.clockLeadMilliseconds ?? 0
         formerLeadMilliseconds = scopes.dropLast().last?.scope.clockLeadMilliseconds ?? leadMilliseconds

@@ -123,6 +123,12 @@ public struct BackupTimeline {
         guard forks.allSatisfy({ time <= $0.later.fromUnixMilliseconds }) else { return nil }
         var covering: [UInt8: (backup: BackupIndex, scope: BackupScope)] = [:]
         for backup in backups { if let scope = backup.scope(at: time) { covering[backup.node] = (backup, scope) } }
+        // After the clocks were set back, a time occurs twice. The backups of the two occurrences must not be mixed.
+        if covering.values.contains(where: { isRepetition(at: time, in: $0.backup) }) {
+            covering = covering.filter { node, _ in
+                backups.last { $0.node == node }.map { $0.untilUnixMilliseconds >= time } == true
+            }
+        }
         // Any node's word that a member has left counts, because an expelled node that is cut off does not know of it.
         let former = Set(covering.values.flatMap(\.scope.formerMembers))
         let scopes = covering.filter { !former.contains($0.key) }.map(\.value.scope)
@@ -155,6 +161,11 @@ public struct BackupTimeline {
         return RestorePoint(unixMilliseconds: time, sources: sources, lacks: lacks)
     }
 
+    /// Whether an earlier backup of the same node had already reached this time.
+    private func isRepetition(at time: Int64, in backup: BackupIndex) -> Bool {
+        backups.contains { $0.node == backup.node && $0.sequence < backup.sequence && $0.untilUnixMilliseconds >= time }
+    }
+
     private func isLongWithoutBackup(_ node: UInt8, at time: Int64) -> Bool {
         var start = time
         var end = time
@@ -183,10 +194,14 @@ public struct BackupTimeline {
     }
 
     /// The latest restorable point. It ignores times after the end of the nodes' last backups, which an earlier backup
-    /// can have if the clock was wrong then.
+    /// can have if the clock was wrong then. So can the last backup of a node that stopped before the others' clocks
+    /// were set back.
     public var latest: RestorePoint? {
-        let ends = Dictionary(backups.map { ($0.node, $0.untilUnixMilliseconds) }) { $1 }
-        let end = ends.values.max() ?? 0
+        let newest = Dictionary(backups.map { ($0.node, $0) }) { $1 }.values
+        let setBack = newest.filter { isRepetition(at: $0.untilUnixMilliseconds + 1, in: $0) }
+        let scopes = 2 * setBack.count > newest.count ? setBack.compactMap(\.scopes.last?.scope) : []
+        let stopped = Set(scopes.flatMap { $0.silentMembers + $0.formerMembers }).subtracting(setBack.map(\.node))
+        let end = newest.filter { !stopped.contains($0.node) }.map(\.untilUnixMilliseconds).max() ?? 0
         return boundaries.reversed().lazy.filter { $0 <= end }.compactMap(point).first
     }
 

@@ -313,6 +313,42 @@ extension SimulatedCluster {
         }
     }
 
+    @Test(
+        "After all clocks were set back, the latest time restores every write that has been shipped",
+        arguments: [false, true], [false, true])
+    func allClocksSetBack(keepsWriting: Bool, losesMember: Bool) {
+        simulate(Layout(hasKeyspace: true, options: ["backup-log-seconds=2"])) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.scheduleBackups()
+            var counts: [Int] = []
+            func passSecond(writes: Bool) {
+                if writes { for key in ["s:count", "count"] { cluster.ask(cluster[1], "INCR \(key)") } }
+                counts.append((counts.last ?? 0) + (writes ? 1 : 0))
+                cluster.pass(milliseconds: 1000)
+            }
+            for _ in 0..<25 { passSecond(writes: true) }
+            if losesMember { cluster.stop(cluster[3]) }
+            for _ in 0..<3 { passSecond(writes: true) }
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds -= 15_000 }
+            // Each copy of the store, with the count of five seconds before it was taken.
+            var stores: [(store: SimStore, countMin: Int)] = []
+            for _ in 0..<24 {
+                passSecond(writes: keepsWriting)
+                stores.append((cluster.store.copy(), counts[counts.count - 5]))
+            }
+            for (second, (store, countMin)) in stores.enumerated() {
+                let target = cluster.addSpareNode(mounting: store)
+                _ = cluster.restore("", on: target)
+                for key in ["s:count", "count"] {
+                    let count = cluster.ask(target, "GET \(key)").text.flatMap { Int($0) } ?? 0
+                    cluster.expect(count >= countMin, "\(second) s after the step, \(key) is \(count) of \(countMin)")
+                }
+                cluster.discard(target)
+            }
+            if losesMember { cluster.start(cluster[3]) }
+        }
+    }
+
     @Test("A node that starts with a wrong clock beside one peer waits for a third before it dates a backup")
     func tiedClocks() {
         simulate(three) { cluster in

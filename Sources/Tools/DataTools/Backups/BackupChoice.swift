@@ -134,7 +134,7 @@ struct BackupChoice {
         }
         for backup in point.sources {
             let copy = try history.newCopy()
-            guard let listed = try unpack(backup, untilUnixMilliseconds: point.horizonUnixMilliseconds, into: copy)
+            guard let listing = try unpack(backup, untilUnixMilliseconds: point.horizonUnixMilliseconds, into: copy)
             else {
                 let reason = catalog.damage[backup.id] ?? ""
                 let timeline = catalog.timeline(of: clusterID)
@@ -147,7 +147,7 @@ struct BackupChoice {
                 return try fetch()
             }
             let cut = ClusterHistory.BackupCut(
-                unixMilliseconds: time, clock: BatchClock(of: backup, at: time, listedUnixMilliseconds: listed),
+                unixMilliseconds: time, clock: BatchClock(of: backup, at: time, listing), listing: listing,
                 isAfterSnapshots: time > backup.fromUnixMilliseconds,
                 endsEarly: backup.untilUnixMilliseconds < time, takesLateWrites: !point.lacks.isEmpty)
             try history.add(
@@ -160,7 +160,7 @@ struct BackupChoice {
     /// Calls `BackupCatalog.unpack` with a progress indicator, and returns its result. Nil if the backup is damaged;
     /// `catalog.damage` says how.
     mutating func unpack(_ backup: BackupIndex, untilUnixMilliseconds time: Int64, into copy: DirectoryCopy?) throws
-        -> Int64?
+        -> BackupListing?
     {
         let progress = Progress(tool, "fetching the backup of \(backup.nodeName)")
         defer { progress.end() }

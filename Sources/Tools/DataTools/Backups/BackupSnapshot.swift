@@ -25,6 +25,9 @@ struct BackupSnapshot: SnapshotSource {
         var keys = StrongKeys()
     }
 
+    /// A keyspace follows a step back of this size gradually, and does not record it.
+    private static let steeredMillisecondsMax: Int64 = 1000
+
     var name: String { "the backup" }
     var description: SnapshotDescription { renewed.description }
 
@@ -33,10 +36,6 @@ struct BackupSnapshot: SnapshotSource {
         let point = choice.point
         let moment = UndoMoment(end: PastEnd(unixMilliseconds: point.unixMilliseconds))
         past = try PastSnapshot(history, keyspaces: [], moment: moment, keys: KeySelection(), tool: tool)
-        // The time for strong keyspaces is corrected by the median lead of the nodes' clocks, because a keyspace's time
-        // follows the majority of its voters' clocks.
-        let leads = point.sources.compactMap { $0.scope(at: point.unixMilliseconds)?.clockLeadMilliseconds }.sorted()
-        let time = point.unixMilliseconds + (leads.dropFirst(leads.count / 2).first ?? 0)
         let copies = try history.keyspaces { _ in true }
         var views: [(holder: Int, entries: [KeyspaceCatalog.Entry])] = []
         for holder in try past.holders(of: OpenKeyspace.catalogPartition) {
@@ -46,7 +45,7 @@ struct BackupSnapshot: SnapshotSource {
         let entries = try KeyspaceCatalog(in: past.state(OpenKeyspace.catalogPartition)).entries
         for entry in entries where entry.isOpen && !entry.isReturned {
             guard let definition = entry.definition else { continue }
-            guard let state = try Self.state(of: entry, at: time, among: copies.filter { $0.id == entry.id }) else {
+            guard let state = try Self.state(of: entry, at: point, among: copies.filter { $0.id == entry.id }) else {
                 guard entry.holdsKeys else { continue }
                 throw ToolFailure.refused(
                     "no backup has the strong keyspace \(definition.name) at that time: choose another with --until")
@@ -58,7 +57,7 @@ struct BackupSnapshot: SnapshotSource {
             let unaware = views.filter { $0.entries.contains { $0.id == released.id } }
             guard let entry = unaware.first?.entries.first(where: { $0.id == released.id }),
                 let definition = entry.definition,
-                let state = try Self.state(of: entry, at: time, among: copies.filter { $0.id == entry.id })
+                let state = try Self.state(of: entry, at: point, among: copies.filter { $0.id == entry.id })
             else { continue }
             var release = Release(
                 keyspace: OpenKeyspace(id: entry.id, definition: definition), unawareHolders: unaware.map(\.holder))
@@ -71,16 +70,18 @@ struct BackupSnapshot: SnapshotSource {
             past, keyspaces: keyspaces, lostShares: past.lostShares, nowMilliseconds: SystemClock.wallMilliseconds)
     }
 
-    /// The keyspace's state at `time`. Nil if no copy reaches that time, or if an adoption had not ended, so that the
+    /// The keyspace's state at `point`. Nil if no copy reaches that time, or if an adoption had not ended, so that the
     /// CRDT keys are the valid ones.
     ///
     /// The keyspace catalog is replayed to the same time as the CRDT keys, but the keyspace's log is cut by another
     /// clock. The two can therefore disagree on whether a conversion had ended. If the catalog has the outcome, the
     /// catalog decides.
-    private static func state(of entry: KeyspaceCatalog.Entry, at time: Int64, among copies: [KeyspaceHistory]) throws
+    private static func state(of entry: KeyspaceCatalog.Entry, at point: RestorePoint, among copies: [KeyspaceHistory])
+        throws
         -> [UInt8]?
     {
         for copy in copies {
+            let time = time(of: point, in: copy)
             let period = copy.periodWithKeys
             let start = period?.lowerBound ?? .min
             if !entry.holdsKeys, start >= time { return nil }
@@ -88,6 +89,19 @@ struct BackupSnapshot: SnapshotSource {
             if start < .max, let state = try copy.state(inBackupAt: max(inPeriod, start + 1)) { return state }
         }
         return nil
+    }
+
+    /// The date that the log of a keyspace gives to `point`. It follows the majority of the clocks, which the time of
+    /// the backups does only after a while. But until a log has recorded a step back, it has the former dates.
+    private static func time(of point: RestorePoint, in copy: KeyspaceHistory) -> Int64 {
+        let time = point.unixMilliseconds
+        let leads = point.sources.compactMap { $0.scope(at: time)?.clockLeadMilliseconds }.sorted()
+        let lead = leads.dropFirst(leads.count / 2).first ?? 0
+        if lead >= -steeredMillisecondsMax { return time + lead }
+        guard let step = copy.lastStepBack,
+            (0...BackupClock.probationMilliseconds.alone).contains(time - step.fromUnixMilliseconds)
+        else { return time }
+        return max(time + lead, step.toUnixMilliseconds + 1)
     }
 
     /// The partition's CRDT keys with new stamps, plus its strong keys. Strong keys keep their stamps, because a key's

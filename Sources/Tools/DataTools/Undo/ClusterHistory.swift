@@ -17,6 +17,7 @@ final class ClusterHistory {
     struct BackupCut {
         let unixMilliseconds: Int64
         let clock: BatchClock
+        let listing: BackupListing
         let isAfterSnapshots: Bool
         /// The files end before the requested time. They can add writes to a partition, but cannot be its only source.
         let endsEarly: Bool

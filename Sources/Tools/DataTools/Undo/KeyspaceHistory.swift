@@ -101,6 +101,8 @@ struct KeyspaceHistory {
     struct Frame {
         let header: FrameHeader
         let records: ByteView
+        /// The index of the frame's entry in the log.
+        let index: Int
         let unixMilliseconds: Int64
         /// The log's time, by which keys expire.
         let timeMilliseconds: Int64
@@ -119,7 +121,7 @@ struct KeyspaceHistory {
                     while let (header, records) = try entry.frames.next() {
                         try body(
                             Frame(
-                                header: header, records: records,
+                                header: header, records: records, index: index,
                                 unixMilliseconds: entry.timeMilliseconds - entry.offsetMilliseconds,
                                 timeMilliseconds: entry.timeMilliseconds,
                                 isInSnapshot: index <= snapshotEnd))
@@ -169,28 +171,49 @@ struct KeyspaceHistory {
         return state
     }
 
-    /// As `state(at:)`, but up to the last frame before the time: see `ClusterHistory.BackupCut`.
-    func state(inBackupAt time: Int64) throws -> [UInt8]? {
-        let history = starting(before: time)
-        var last: Stamp?
-        try history.forEachFrame { if $0.unixMilliseconds < time { last = $0.header.stamp } }
-        return try history.state(at: UndoMoment(end: PastEnd(unixMilliseconds: time)), through: last) { _ in }
+    private func forEachDate(_ body: (_ index: Int, _ unixMilliseconds: Int64, _ offsetMilliseconds: Int64) -> Void) {
+        folder.forEachEntry { payload, index in
+            payload.withView { payload in
+                guard let entry = try? KeyspaceEntry(payload) else { return }
+                body(index, entry.timeMilliseconds - entry.offsetMilliseconds, entry.offsetMilliseconds)
+            }
+        }
     }
 
-    /// The exported state at `moment`, or after the frame with the stamp `last` if that is given; nil if the history
-    /// begins later. `leftOut` receives the later frames.
-    func state(at moment: UndoMoment, through last: Stamp? = nil, leftOut: (Frame) -> Void) throws -> [UInt8]? {
+    /// The dates of the last entry that records a step back of the clocks, by the clocks before and after that step.
+    var lastStepBack: (fromUnixMilliseconds: Int64, toUnixMilliseconds: Int64)? {
+        var formerOffset: Int64?
+        var last: (fromUnixMilliseconds: Int64, toUnixMilliseconds: Int64)?
+        forEachDate { _, date, offset in
+            let step = offset - (exchange(&formerOffset, with: offset) ?? offset)
+            if step > 0 { last = (date + step, date) }
+        }
+        return last
+    }
+
+    /// As `state(at:)`, but up to the last entry before the time: see `ClusterHistory.BackupCut`. That entry may have no
+    /// frame, like the one after a step of the clocks.
+    func state(inBackupAt time: Int64) throws -> [UInt8]? {
+        let history = starting(before: time)
+        var lastIndex: Int?
+        history.forEachDate { index, date, _ in if date < time { lastIndex = index } }
+        return try history.state(at: UndoMoment(end: PastEnd(unixMilliseconds: time)), through: lastIndex) { _ in }
+    }
+
+    /// The exported state at `moment`, or after the entry with `lastIndex` if that is given; nil if the history begins
+    /// later. `leftOut` receives the later frames.
+    func state(at moment: UndoMoment, through lastIndex: Int? = nil, leftOut: (Frame) -> Void) throws -> [UInt8]? {
         let context = UnsafeMutablePointer<ExecutionContext>.allocate(capacity: 1)
         context.initialize(to: ExecutionContext(random: SeededRandom(seed: 1)))
         defer { context.deinitialize(count: 1).deallocate() }
         let state = try loadSnapshot(context)
         let stamp = moment.strongFrames[id]
         let time = moment.end.unixMilliseconds
-        var isReachable = (stamp ?? last) != nil || state.timeMilliseconds - state.offsetMilliseconds < time
+        var isReachable = stamp != nil || lastIndex != nil || state.timeMilliseconds - state.offsetMilliseconds < time
         var hasPassed = false
         try forEachFrame { (frame) throws(ReplayFailure) in
             // Unix time can go backwards within a log, so all frames after the first excluded one are excluded too.
-            let isBefore = last.map { frame.header.stamp <= $0 } ?? stamp.map { frame.header.stamp < $0 }
+            let isBefore = lastIndex.map { frame.index <= $0 } ?? stamp.map { frame.header.stamp < $0 }
             guard !hasPassed, isBefore ?? (frame.unixMilliseconds < time) else {
                 hasPassed = true
                 if frame.isInSnapshot { isReachable = false }
@@ -201,13 +224,7 @@ struct KeyspaceHistory {
         guard isReachable else { return nil }
         var offset = state.offsetMilliseconds
         // Takes the clock's offset from the entries, because the entry after a step of the clock may have no frame.
-        folder.forEachEntry { payload, _ in
-            payload.withView { payload in
-                guard let entry = try? KeyspaceEntry(payload), entry.timeMilliseconds - entry.offsetMilliseconds < time
-                else { return }
-                offset = entry.offsetMilliseconds
-            }
-        }
+        forEachDate { _, date, later in if date < time { offset = later } }
         return try state.exportInUnixTime(offset: offset)
     }
 }

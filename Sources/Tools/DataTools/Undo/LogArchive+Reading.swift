@@ -20,14 +20,20 @@ extension LogArchive {
         return "\(path) reaches back to \(TimeText.utc(reach, now: SystemClock.wallMilliseconds))"
     }
 
-    /// The log position after the last batch that is dated before the backup's `cut`, and the lead of the clock that
+    /// The log position after the last batch that was written before the backup's `cut`, and the lead of the clock that
     /// dated it. Nil if there is no such batch.
     func lastBatch(before cut: ClusterHistory.BackupCut) throws -> (end: UInt64, clockLeadMilliseconds: Int64)? {
         var last: (end: UInt64, clockLeadMilliseconds: Int64)?
         for index in segments.indices.reversed() where last == nil {
             try forEachBatch(inSegmentAt: index) { batch in
                 let lead = cut.clock.leadMilliseconds(showing: batch.unixMilliseconds)
-                if batch.unixMilliseconds < cut.unixMilliseconds + lead { last = (batch.end, lead) }
+                let time = batch.unixMilliseconds &- lead
+                if time < cut.unixMilliseconds
+                    || cut.isAfterSnapshots
+                        && cut.listing.isPostdated(time, in: segments[index].path, at: batch.fileOffset)
+                {
+                    last = (batch.end, lead)
+                }
             }
         }
         return last
