@@ -194,14 +194,21 @@ public struct BackupTimeline {
     }
 
     /// The latest restorable point. It ignores times after the end of the nodes' last backups, which an earlier backup
-    /// can have if the clock was wrong then. So can the last backup of a node that stopped before the others' clocks
-    /// were set back.
+    /// can have if the clock was wrong then.
     public var latest: RestorePoint? {
         let newest = Dictionary(backups.map { ($0.node, $0) }) { $1 }.values
         let setBack = newest.filter { isRepetition(at: $0.untilUnixMilliseconds + 1, in: $0) }
-        let scopes = 2 * setBack.count > newest.count ? setBack.compactMap(\.scopes.last?.scope) : []
-        let stopped = Set(scopes.flatMap { $0.silentMembers + $0.formerMembers }).subtracting(setBack.map(\.node))
-        let end = newest.filter { !stopped.contains($0.node) }.map(\.untilUnixMilliseconds).max() ?? 0
+        guard 2 * setBack.count > newest.count else { return latestPoint(within: Array(newest)) }
+        // The last backup of a node that stopped before the clocks were set back has such times too.
+        let stopped = setBack.compactMap(\.scopes.last?.scope).flatMap { $0.silentMembers + $0.formerMembers }
+        let point = latestPoint(within: setBack + newest.filter { !stopped.contains($0.node) })
+        // Until the new backups have a time in common, the former ones have the latest writes.
+        let isNew = point?.sources.contains { source in setBack.contains { $0.id == source.id } }
+        return isNew == true ? point : latestPoint(within: backups)
+    }
+
+    private func latestPoint(within backups: [BackupIndex]) -> RestorePoint? {
+        let end = backups.map(\.untilUnixMilliseconds).max() ?? 0
         return boundaries.reversed().lazy.filter { $0 <= end }.compactMap(point).first
     }
 
