@@ -110,11 +110,9 @@ final class HostedKeyspace {
     /// are ignored; otherwise the duration of the election would be added to every TTL. An entry counts as late if it
     /// makes the log's time a tenth slower than the members' clocks, which `LogClock` never is.
     private func noteTimeOfState(at steady: Int64) {
-        if let reached,
-            state.timeMilliseconds - reached.timeMilliseconds < reached.ageMilliseconds(at: steady, runner.clocks) * 9
-                / 10
-        {
-            return
+        if let reached {
+            let age = reached.ageMilliseconds(at: steady, runner.clocks)
+            if state.timeMilliseconds - reached.timeMilliseconds < age * 9 / 10 { return }
         }
         noteReached(state.timeMilliseconds, at: steady)
     }

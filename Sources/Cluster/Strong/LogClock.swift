@@ -37,11 +37,7 @@ public struct PeerClocks: Sendable {
     /// Oldest first.
     private var agreements: [Agreement] = []
     private var quorum = 1
-    /// The lead of the median over the monotonic clock. It moves only as far as the bounds of the median force it to.
-    private var medianLeadMilliseconds: Int64?
-    /// How much the median has gained on the monotonic clock, without its jumps. NTP slews the monotonic clock together
-    /// with the wall clock, by up to a twelfth.
-    private(set) var driftMilliseconds: Int64 = 0
+    private var pace = MedianPace()
 
     /// Readings that are closer together are kept as one.
     private static let readingMilliseconds: Int64 = 250
@@ -53,27 +49,21 @@ public struct PeerClocks: Sendable {
 
     public init() {}
 
-    /// Returns whether the median has jumped, which each owner has to record before it is replaced.
+    /// Returns whether the median may have jumped, which each owner has to record before it is replaced.
     public mutating func update(_ clocks: [ClosedRange<Int64>], _ now: Moment) -> Bool {
         earliest = clocks.map(\.lowerBound).sorted()
         latest = clocks.map(\.upperBound).sorted()
-        let expected = medianLeadMilliseconds.map { now.monotonicMilliseconds + $0 } ?? now.unixMilliseconds
-        let gain = medianUnixMilliseconds(at: now).nearest(to: expected) - expected
-        medianLeadMilliseconds = expected + gain - now.monotonicMilliseconds
-        let hasJumped = abs(gain) > LogClock.negligibleLagMilliseconds
-        if !isEmpty {
-            if !hasJumped { addDrift(milliseconds: gain) }
-            addReading(at: now)
-            reviewAgreement(at: now)
-        }
-        return hasJumped
+        let hasOwnClockJumped = pace.noteOwnClock(now)
+        if isEmpty { return hasOwnClockJumped }
+        let drift = pace.follow(medianUnixMilliseconds(at: now), now)
+        for index in readings.indices { readings[index].leadMilliseconds += drift ?? 0 }
+        for index in agreements.indices { agreements[index].last.leadMilliseconds += drift ?? 0 }
+        addReading(at: now)
+        reviewAgreement(at: now)
+        return drift == nil || hasOwnClockJumped
     }
 
-    private mutating func addDrift(milliseconds: Int64) {
-        driftMilliseconds += milliseconds
-        for index in readings.indices { readings[index].leadMilliseconds += milliseconds }
-        for index in agreements.indices { agreements[index].last.leadMilliseconds += milliseconds }
-    }
+    var driftMilliseconds: Int64 { pace.driftMilliseconds }
 
     private mutating func reviewAgreement(at now: Moment) {
         let steady = now.monotonicMilliseconds
@@ -178,6 +168,48 @@ public struct PeerClocks: Sendable {
         if place > 0 { time = max(time, others[place - 1] + now.monotonicMilliseconds) }
         if place < others.count { time = min(time, others[place] + now.monotonicMilliseconds) }
         return Self.validMilliseconds.nearest(to: time)
+    }
+}
+
+/// Separates the drift of the median clock against the monotonic one from its jumps. NTP slews the monotonic clock
+/// together with the wall clock, by up to a twelfth.
+private struct MedianPace: Sendable {
+    /// How much the median has gained on the monotonic clock, without its jumps.
+    private(set) var driftMilliseconds: Int64 = 0
+    /// The median's lead over the monotonic clock. It moves only as far as the bounds of the median force it to.
+    private var medianLeadMilliseconds: Int64?
+    private var ownLeadMilliseconds: Int64?
+    /// The monotonic time of the last reading of the median; nil if this node's clock has jumped since.
+    private var readMilliseconds: Int64?
+    /// What may have been slewed while no peer was heard. It holds until all clocks have been read again.
+    private var unseenSlew = (milliseconds: Int64(0), untilMilliseconds: Int64.min)
+
+    private static let slewDivisor: Int64 = 10
+
+    /// Returns whether this node's wall clock has jumped.
+    mutating func noteOwnClock(_ now: Moment) -> Bool {
+        let lead = now.unixMilliseconds - now.monotonicMilliseconds
+        let step = lead - (exchange(&ownLeadMilliseconds, with: lead) ?? lead)
+        guard abs(step) > LogClock.negligibleLagMilliseconds else { return false }
+        // A slew moves both clocks alike, so what the median gains now has another cause.
+        readMilliseconds = nil
+        unseenSlew.untilMilliseconds = .min
+        return true
+    }
+
+    /// Returns the drift since the last reading of the median; nil if the median has jumped.
+    mutating func follow(_ median: ClosedRange<Int64>, _ now: Moment) -> Int64? {
+        let steady = now.monotonicMilliseconds
+        let expected = medianLeadMilliseconds.map { steady + $0 } ?? now.unixMilliseconds
+        let gain = median.nearest(to: expected) - expected
+        medianLeadMilliseconds = expected + gain - steady
+        let slew = (steady - (exchange(&readMilliseconds, with: steady) ?? steady)) / Self.slewDivisor
+        if slew > unseenSlew.milliseconds || steady > unseenSlew.untilMilliseconds {
+            unseenSlew = (slew, steady + LogClock.confirmationMilliseconds)
+        }
+        guard abs(gain) <= max(unseenSlew.milliseconds, LogClock.negligibleLagMilliseconds) else { return nil }
+        driftMilliseconds += gain
+        return gain
     }
 }
 

@@ -290,6 +290,36 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A lock keeps its length although the next owner was slewed during a pause", arguments: [-3000, 3000])
+    func slewInPause(milliseconds: Int64) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.makeOwner(1)
+            cluster[3].machine.wallOffsetMilliseconds -= milliseconds
+            cluster.pass(milliseconds: 5000)
+            cluster.lock()
+            cluster.pause(cluster[3]) { cluster.slew(cluster[3], milliseconds: milliseconds) }
+            cluster.pass(milliseconds: 8000)
+            cluster.makeOwner(3)
+            cluster.checkLock(afterMilliseconds: 0)
+        }
+    }
+
+    @Test("The error of a voter's clock does not add up when that voter is cut off many times", arguments: [-80, 80])
+    func manyIsolations(errorMilliseconds: Int64) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.makeOwner(1)
+            cluster[3].machine.wallOffsetMilliseconds += errorMilliseconds
+            cluster.lock()
+            for _ in 0..<8 {
+                cluster.isolate(cluster[3]) { cluster.pass(milliseconds: 3000) }
+                cluster.pass(milliseconds: 4000)
+            }
+            cluster.makeOwner(3)
+            cluster.checkLock(afterMilliseconds: 0)
+        }
+    }
+
     @Test("Clocks that go back and forth do not lengthen a lock") func backAndForth() {
         simulate(Layout(hasKeyspace: true)) { cluster in
             cluster.lock()
