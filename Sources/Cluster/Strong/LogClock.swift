@@ -370,7 +370,7 @@ struct LogClock {
         if !steered.contains(error) || offsetMilliseconds < 0 && error < -Self.negligibleLagMilliseconds {
             probe("the offset of a log's time changes")
             offsetMilliseconds -= error
-            if steered.contains(-offsetMilliseconds) { offsetMilliseconds = 0 }
+            if abs(offsetMilliseconds) <= Self.negligibleLagMilliseconds { offsetMilliseconds = 0 }
             let mayCatchUp = if case .harmless(let lag) = doubt { error <= lag.milliseconds } else { false }
             keptOffsetMilliseconds = max(mayCatchUp ? keptOffsetMilliseconds : .min, min(offsetMilliseconds, 0))
             steppedMilliseconds = steady

@@ -320,10 +320,14 @@ extension SimulatedCluster {
         }
     }
 
-    @Test("Clocks that go back and forth do not lengthen a lock") func backAndForth() {
+    @Test(
+        "Clocks that go back and forth do not lengthen a lock",
+        arguments: [[600, -600, 600, -600], [-1500, 700], [400, -900]])
+    func backAndForth(stepsMilliseconds: [Int64]) {
         simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
             cluster.lock()
-            for step: Int64 in [600, -600, 600, -600] {
+            for step in stepsMilliseconds {
                 for node in cluster.nodes { node.machine.wallOffsetMilliseconds += step }
                 cluster.checkLock(afterMilliseconds: 15_000)
             }
