@@ -936,7 +936,7 @@ def print_page():
     print("# Measured performance\n")
     print_text(f"""a2 {a2} against Valkey {valkey}, Redis {redis} and etcd {etcd}, in one run on an idle machine with
         {os.cpu_count()} cores ({processor}) and Linux {os.uname().release.split("-")[0]}. Clients and servers share the
-        cores. Ratios differ by up to a fifth between runs. This command measures again, and rewrites this page up to the list of losses:""")
+        cores. Ratios differ by up to a half between runs. This command measures again, and rewrites this page up to the list of losses:""")
     print("```sh\nSources/Tools/Benchmarks/figures.py .build/release/a2 PATH/valkey-server PATH/redis-server --embeddings MODEL.f32\n```\n")
     for title, print_table in TABLES.values():
         print(f"## {title}\n")
