@@ -128,6 +128,7 @@ public final class SimNode {
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
         var process = ProcessInterface()
         process.steadyMilliseconds = { reader.node?.steadyMilliseconds ?? 0 }
+        process.rawMilliseconds = process.steadyMilliseconds
         node = Node(
             replica: replica, commands: .shared, databaseCount: Self.databases, partitions: partitions,
             backlog: Backlog(capacity: backlogBytes, memory: backlogMemory, start: start, log: log),

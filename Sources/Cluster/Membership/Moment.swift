@@ -1,12 +1,16 @@
 /// A point in time, passed in by the host: this module never reads a clock.
 ///
-/// The wall clock may jump in either direction, so intervals are measured only on the monotonic clock.
+/// The wall clock may jump in either direction, so intervals are measured only on the monotonic clocks.
 public struct Moment: Equatable, Sendable {
     public var unixMilliseconds: Int64
     public var monotonicMilliseconds: Int64
+    /// The time of `SystemClock.rawMilliseconds`, by which quotas measure their intervals.
+    public var rawMilliseconds: Int64
 
-    public init(unixMilliseconds: Int64, monotonicMilliseconds: Int64) {
+    /// A moment that no quota sees may leave out the raw time.
+    public init(unixMilliseconds: Int64, monotonicMilliseconds: Int64, rawMilliseconds: Int64? = nil) {
         self.unixMilliseconds = unixMilliseconds
         self.monotonicMilliseconds = monotonicMilliseconds
+        self.rawMilliseconds = rawMilliseconds ?? monotonicMilliseconds
     }
 }

@@ -84,6 +84,8 @@ public struct ProcessInterface: Sendable {
     public var wallMicroseconds: @Sendable () -> Int64 = { 0 }
     /// The current time of the monotonic clock.
     public var steadyMilliseconds: @Sendable () -> Int64 = { 0 }
+    /// The current time of the raw clock, which quotas use.
+    public var rawMilliseconds: @Sendable () -> Int64 = { 0 }
     /// Validates a CONFIG SET or a reload of the file before it takes effect, given the new settings and the changed
     /// options. Nil accepts the change.
     public var objection: @Sendable (Settings, [Option]) -> ChangeError? = { _, _ in nil }

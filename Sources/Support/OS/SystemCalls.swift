@@ -7,6 +7,7 @@ import A2Base
 public protocol SystemCalls: AnyObject {
     var wallNanoseconds: Int64 { get }
     var monotonicNanoseconds: Int64 { get }
+    var rawNanoseconds: Int64 { get }
     func randomBytes(_ count: Int) -> [UInt8]
 
     var environment: [String: String] { get }

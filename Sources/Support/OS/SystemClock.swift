@@ -30,6 +30,11 @@ public enum SystemClock {
     @inline(__always)
     public static var monotonicMilliseconds: Int64 { monotonicNanoseconds / 1_000_000 }
 
+    /// A monotonic clock that NTP does not adjust, for quotas. It drifts a little all the time, whereas the other one
+    /// runs a twelfth faster or slower while a clock is slewed. The two count from different points.
+    @inline(__always)
+    public static var rawMilliseconds: Int64 { (simulated?.rawNanoseconds ?? a2_raw_nanoseconds()) / 1_000_000 }
+
     /// A counter for timing single commands; see `TickScale`. On x86-64 it is the processor's, at a third of the cost
     /// of a clock. Elsewhere it is the monotonic clock.
     @inline(__always)

@@ -431,4 +431,23 @@ import Testing
             cluster.expect("GET k", at: 3, gives: "NOQUORUM")
         }
     }
+
+    @Test(
+        "A rate limit holds, and its tokens return on time, while NTP slews a clock", arguments: ["", "BUCKET 1"],
+        [-5000, 5000])
+    func slewedQuota(kind: String, milliseconds: Int64) {
+        simulate(Layout(regions: [1])) { cluster in
+            cluster.ask(cluster[1], "QUOTASET q 1 12 \(kind)")
+            cluster[1].machine.slew(milliseconds: milliseconds)
+            var admissions: [Int64] = []
+            for _ in 0..<800 {
+                let reply = cluster.ask(cluster[1], "QUOTATAKE 1 q")
+                if reply.elements?.first?.integer == 0 { admissions.append(cluster.nowMilliseconds) }
+                cluster.pass(milliseconds: 50)
+            }
+            let gaps = zip(admissions.dropFirst(), admissions).map { $0 - $1 }
+            cluster.expect(
+                gaps.count >= 3 && gaps.allSatisfy { 12_000...12_400 ~= $0 }, "tokens return after \(gaps) ms")
+        }
+    }
 }

@@ -28,6 +28,8 @@ public final class SimMachine {
     public var wallOffsetMilliseconds: Int64 = 0
     let network: SimNetwork
     private(set) var uptimeAtStartNanoseconds: Int64
+    /// Far from the monotonic clock, on either side, so that a mix-up of the two shows.
+    private(set) var rawUptimeAtStartNanoseconds: Int64
     /// The last slew: when it began, how far it goes, and how far the earlier ones went.
     private var lastSlew = (startNanoseconds: Int64(0), totalNanoseconds: Int64(0), formerNanoseconds: Int64(0))
 
@@ -39,6 +41,7 @@ public final class SimMachine {
         self.network = network
         disk = SimDisk(seed: network.scheduler.random.next())
         uptimeAtStartNanoseconds = Int64(10_000 + network.scheduler.random.below(1_000_000)) * 1_000_000
+        rawUptimeAtStartNanoseconds = (number.isMultiple(of: 2) ? 10 : 5000) * 1_000_000_000
     }
 
     public var unixMilliseconds: Int64 {
@@ -46,7 +49,8 @@ public final class SimMachine {
         return slewed(now) / 1_000_000 + SimProcess.unixStartMilliseconds + wallOffsetMilliseconds
     }
 
-    /// Begins to move both clocks gradually, as NTP does, which takes `slewDivisor` times as long.
+    /// Begins to move the wall clock and the monotonic one gradually, as NTP does. That takes `slewDivisor` times as
+    /// long.
     public func slew(milliseconds: Int64) {
         let now = network.scheduler.nowNanoseconds
         lastSlew = (now, milliseconds * 1_000_000, slewed(now) - now)
@@ -58,8 +62,11 @@ public final class SimMachine {
         return nanoseconds + former + total.signum() * min(max(nanoseconds - start, 0) / Self.slewDivisor, abs(total))
     }
 
-    /// Takes time from the monotonic clock, as a suspension does. Call at the end of a pause of at least that length.
-    public func loseUptime(milliseconds: Int64) { uptimeAtStartNanoseconds -= milliseconds * 1_000_000 }
+    /// Takes time from the monotonic clocks, as a suspension does. Call at the end of a pause of at least that length.
+    public func loseUptime(milliseconds: Int64) {
+        uptimeAtStartNanoseconds -= milliseconds * 1_000_000
+        rawUptimeAtStartNanoseconds -= milliseconds * 1_000_000
+    }
 
     public var host: String { "127.0.1.\(number)" }
 }
@@ -172,6 +179,7 @@ public final class SimProcess: SystemCalls {
     }
 
     public var monotonicNanoseconds: Int64 { machine.slewed(scheduler.readClock()) + machine.uptimeAtStartNanoseconds }
+    public var rawNanoseconds: Int64 { scheduler.readClock() + machine.rawUptimeAtStartNanoseconds }
     public var coreCount: Int { machine.coreCount }
 
     public func randomBytes(_ count: Int) -> [UInt8] { (0..<count).map { _ in UInt8(scheduler.random.below(256)) } }

@@ -67,7 +67,7 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
         guard node.quotas.roster.members.count == 1, node.quarantine.hasUnknownSpending(in: partition) else {
             return true
         }
-        let budgets = replicator.executor.emptyBudgets(in: partition, steadyMilliseconds: now.monotonicMilliseconds)
+        let budgets = replicator.executor.emptyBudgets(in: partition, rawMilliseconds: now.rawMilliseconds)
         for budget in budgets ?? [] {
             log(
                 .warning,

@@ -36,7 +36,7 @@ struct Shares {
     /// The process has booked its meters and is stopping.
     var isClosed = false
     var wasIsolated = false
-    /// The wall clock minus the monotonic clock, when the `QuotaRest` times were computed.
+    /// The wall clock minus the raw clock, when the `QuotaRest` times were computed.
     var clockOffsetMilliseconds = Int64.min / 2
 }
 
@@ -50,10 +50,10 @@ extension QuotaExchange {
             shares.reports = reports
         }
         shares.tableVersion = nil
-        shares.roster.startMilliseconds = now.monotonicMilliseconds
+        shares.roster.startMilliseconds = now.rawMilliseconds
         if shares.meters != .known, !shares.roster.faults.contains(.noRestAfterCrash) {
             shares.roster.unbookedRest = unbookedRest(now)
-            node.quotas.noteUnbookedUse(steady: now.monotonicMilliseconds)
+            node.quotas.noteUnbookedUse(raw: now.rawMilliseconds)
         }
         // A node that never had peers records no loss: an operator who restores the only node has accepted the
         // rollback.
@@ -77,7 +77,7 @@ extension QuotaExchange {
             shares.roster.shareRest = nil
             for index in shares.roster.members.indices { shares.roster.members[index].retirement = nil }
         }
-        shares.clockOffsetMilliseconds = now.unixMilliseconds - now.monotonicMilliseconds
+        shares.clockOffsetMilliseconds = now.unixMilliseconds - now.rawMilliseconds
         if ownHolder?.hasUnnotedLoss == true { noteLoss(now) }
         admitWhenAllMadeRoom(now)
         stateLease(now)
@@ -89,7 +89,7 @@ extension QuotaExchange {
     }
 
     func isClockSetBack(_ now: Moment) -> Bool {
-        now.unixMilliseconds - now.monotonicMilliseconds < shares.clockOffsetMilliseconds
+        now.unixMilliseconds - now.rawMilliseconds < shares.clockOffsetMilliseconds
             - QuotaTime.stepMillisecondsMin
     }
 
@@ -105,7 +105,7 @@ extension QuotaExchange {
         let makesRoom = isFounder || ownHolder?.isAdmitted == true || hasHeardMostSeeds
         report.nodes = shares.roster.members.filter { $0.retirement == nil }.map(\.owner.node)
             .filter { makesRoom || $0 == nodeID }
-        report.hasUnbookedUse = node.quotas.hasUnbookedUse(steady: now.monotonicMilliseconds)
+        report.hasUnbookedUse = node.quotas.hasUnbookedUse(raw: now.rawMilliseconds)
         report.isolationMilliseconds = settings.timing.quotaIsolationMilliseconds
         heartbeat.shares = report
     }
@@ -144,7 +144,7 @@ extension QuotaExchange {
     }
 
     private func rest(since unixMilliseconds: Int64, _ now: Moment) -> QuotaRest {
-        QuotaRest(since: unixMilliseconds, wall: now.unixMilliseconds, steady: now.monotonicMilliseconds)
+        QuotaRest(since: unixMilliseconds, wall: now.unixMilliseconds, raw: now.rawMilliseconds)
     }
 
     private func unbookedRest(_ now: Moment) -> QuotaRest {
@@ -222,14 +222,12 @@ extension QuotaExchange {
     func notePromise(of peer: PeerIdentity, since sent: Moment, _ now: Moment) {
         guard let report = network.downstream(from: peer.replica).flatMap(report) else { return }
         let length = min(report.isolationMilliseconds, settings.timing.quotaIsolationMilliseconds)
-        shares.promises[peer.node] = Moment(
-            unixMilliseconds: sent.unixMilliseconds + length, monotonicMilliseconds: sent.monotonicMilliseconds + length
-        )
+        shares.promises[peer.node] = sent.advanced(byMilliseconds: length)
         reviewSharesIfHindered(now)
     }
 
     private func hasLease(_ now: Moment) -> Bool {
-        node.quotas.hasLease(steady: now.monotonicMilliseconds, wall: now.unixMilliseconds)
+        node.quotas.hasLease(raw: now.rawMilliseconds, wall: now.unixMilliseconds)
     }
 
     /// Writes this node's `quota-isolation` into its row, which reaches a peer before the heartbeats that it answers.
@@ -244,28 +242,28 @@ extension QuotaExchange {
 
     private func extendLease(_ now: Moment) {
         if let offset = network.clockGuard?.peerOffsetMilliseconds {
-            node.quotas.notePeerClocks(offsetMilliseconds: offset)
+            node.quotas.notePeerClocks(
+                offsetMilliseconds: min(offset, 1 << 44) + now.monotonicMilliseconds - now.rawMilliseconds)
         }
         let length = settings.timing.quotaIsolationMilliseconds
         let had = hasLease(now)
-        let own = Moment(
-            unixMilliseconds: now.unixMilliseconds + length, monotonicMilliseconds: now.monotonicMilliseconds + length)
+        let own = now.advanced(byMilliseconds: length)
         let promises =
             ([(node: nodeID, until: own)]
             + otherHolders.compactMap { holder in
                 shares.promises[holder.node].flatMap { holder.replica == nil ? nil : (node: holder.node, until: $0) }
-            }).sorted { $0.until.monotonicMilliseconds > $1.until.monotonicMilliseconds }
+            }).sorted { $0.until.rawMilliseconds > $1.until.rawMilliseconds }
         // The promises are ordered latest first, so the lease ends with the one that completes a majority.
         if isFounder || ownHolder?.isAdmitted == true, missedNotice == nil,
             let last = promises.indices.first(where: { holders.hasMajority(of: promises[...$0].map(\.node)) })
         {
             node.quotas.extendLease(
-                steady: promises[last].until.monotonicMilliseconds, wall: promises[last].until.unixMilliseconds)
+                raw: promises[last].until.rawMilliseconds, wall: promises[last].until.unixMilliseconds)
         }
         if !had, hasLease(now) { node.quotas.changeCount.add(1, ordering: .sequentiallyConsistent) }
         let isIsolated =
             !hasLease(now)
-            && now.monotonicMilliseconds - shares.roster.startMilliseconds > settings.timing.recoveryMilliseconds * 2
+            && now.rawMilliseconds - shares.roster.startMilliseconds > settings.timing.recoveryMilliseconds * 2
         guard node.quotas.isUsed.load(ordering: .relaxed), !network.membership.isOut,
             exchange(&shares.wasIsolated, with: isIsolated) != isIsolated
         else { return }
@@ -297,14 +295,14 @@ extension QuotaExchange {
             guard agreeing.count == present.count, !network.membership.isOut,
                 isOff || holders.hasMajority(of: present.map(\.node) + [nodeID])
             else { continue }
-            let since = shares.shutOutMilliseconds[holder.node] ?? now.monotonicMilliseconds
+            let since = shares.shutOutMilliseconds[holder.node] ?? now.rawMilliseconds
             shares.shutOutMilliseconds[holder.node] = since
             let longest = agreeing.reduce(
                 max(settings.timing.quotaIsolationMilliseconds, holder.record.lease.lengthMilliseconds)
             ) {
                 max($0, report($1)?.isolationMilliseconds ?? .max)
             }
-            let hasStopped = Double(now.monotonicMilliseconds - since) > Double(longest) * QuotaRule.driftFactor
+            let hasStopped = Double(now.rawMilliseconds - since) > Double(longest) * QuotaRule.driftFactor
             guard isOff || hasStopped || shares.roster.faults.contains(.retiresAtOnce) else { continue }
             let time = latestMilliseconds(now)
             shares.shutOutMilliseconds[holder.node] = nil
@@ -403,5 +401,13 @@ extension QuotaExchange {
         if network.holdings.isAnnouncing { noteCopies(in: &roster, now) }
         shares.roster = roster
         node.quotas.roster = roster
+    }
+}
+
+extension Moment {
+    fileprivate func advanced(byMilliseconds length: Int64) -> Moment {
+        Moment(
+            unixMilliseconds: unixMilliseconds + length, monotonicMilliseconds: monotonicMilliseconds + length,
+            rawMilliseconds: rawMilliseconds + length)
     }
 }

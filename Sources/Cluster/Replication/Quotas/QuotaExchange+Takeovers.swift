@@ -41,7 +41,7 @@ extension QuotaExchange {
         var notices = shares.ownNotices.take().flatMap { $0.known.replica == replica ? $0 : nil } ?? .init(of: replica)
         guard node.backlog.formatLevel >= .third else { return }
         defer { shares.ownNotices = notices }
-        while let first = notices.awaitingLeases.first, now.monotonicMilliseconds > first.untilMilliseconds {
+        while let first = notices.awaitingLeases.first, now.rawMilliseconds > first.untilMilliseconds {
             notices.known = Stamp(tick: notices.awaitingLeases.removeFirst().tick, replica: replica)
         }
         switch notices.step {
@@ -50,9 +50,9 @@ extension QuotaExchange {
             let covered = notices.awaitingLeases.last?.tick ?? notices.known.tick
             guard announced > covered, replicator.fences[replica].tick >= announced else { return }
             let pause = settings.timing.quotaIsolationMilliseconds / OwnNotices.noticesPerLeaseMax
-            notices.step = .pausing(tick: announced, untilMilliseconds: now.monotonicMilliseconds + pause)
+            notices.step = .pausing(tick: announced, untilMilliseconds: now.rawMilliseconds + pause)
         case .pausing(let tick, let until):
-            guard now.monotonicMilliseconds >= until,
+            guard now.rawMilliseconds >= until,
                 isMajority(with: { replicator.stability.applied(by: $0)[replica].tick >= tick })
             else { return }
             let notice = TakeoverNotice(tick: tick, unaware: otherHolders.map(\.node))
@@ -71,7 +71,7 @@ extension QuotaExchange {
                         + "at least \(String(roughMilliseconds: wait)) and one window, unless the member returns or this "
                         + "node restarts")
             }
-            notices.awaitingLeases.append((tick, now.monotonicMilliseconds + wait))
+            notices.awaitingLeases.append((tick, now.rawMilliseconds + wait))
             notices.step = .idle
         }
     }

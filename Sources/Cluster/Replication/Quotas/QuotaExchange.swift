@@ -146,7 +146,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         }
         let arrivals = shares.roster.arrivals?.values.map(Optional.init) ?? []
         if (arrivals + [shares.roster.unbookedRest]).allSatisfy({
-            $0?.outlastsUnbooked(steady: now.monotonicMilliseconds) ?? true
+            $0?.outlastsUnbooked(raw: now.rawMilliseconds) ?? true
         }) {
             network.actions.append(.noteMetersBooked)
         }
@@ -176,7 +176,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         }
         if used.isEmpty, keyCount == 0, !replicator.executor.hasQuotaLedgers(partition) { return true }
         guard mayWrite(now) else { return false }
-        var isDone = shares.roster.unbookedRest?.outlastsUnbooked(steady: now.monotonicMilliseconds) ?? true
+        var isDone = shares.roster.unbookedRest?.outlastsUnbooked(raw: now.rawMilliseconds) ?? true
         func visit(_ key: DatabaseKey) { if !withQuota(key, now, { $0.handOver() }) { isDone = false } }
         used.forEach(visit)
         forEachLedger(of: partition, visit)
@@ -207,7 +207,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             key.key.withView { Slots.partition(of: $0) }, withholds: withholdsTransfers
         ) {
             $0.withQuota(
-                key, coordinator: coordinator, steadyMilliseconds: now.monotonicMilliseconds, context: context,
+                key, coordinator: coordinator, rawMilliseconds: now.rawMilliseconds, context: context,
                 body: body)
         }
     }
@@ -273,7 +273,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
             for slice in 1... {
                 let accounts = replicator.executor.holdingQuotas(nextPartition, withholds: withholdsTransfers) {
                     partition in
-                    partition.keepQuotasUp(coordinator, steadyMilliseconds: now.monotonicMilliseconds, context)
+                    partition.keepQuotasUp(coordinator, rawMilliseconds: now.rawMilliseconds, context)
                     return partition.pointee.quotas.accounts.count
                 }
                 if slice * QuotaBook.accountsPerSlice * 30 >= accounts { break }

@@ -49,7 +49,7 @@ struct QuotaHolders {
         var entry = known[holder.node] ?? Known()
         let forgot = holder.record.forgotMilliseconds
         if forgot > (entry.loss?.unixMilliseconds ?? 0) {
-            entry.loss = QuotaRest(since: forgot, wall: now.unixMilliseconds, steady: now.monotonicMilliseconds)
+            entry.loss = QuotaRest(since: forgot, wall: now.unixMilliseconds, raw: now.rawMilliseconds)
             known[holder.node] = entry
         }
         var copies = QuotaRoster.Copies()

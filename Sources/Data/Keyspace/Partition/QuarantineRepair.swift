@@ -205,7 +205,7 @@ public struct KeyRepair {
     }
 
     /// Takes away this node's tokens of each strict budget in the partition. Returns the budgets of which it had any.
-    public func emptyBudgets(_ coordinator: QuotaCoordinator, steadyMilliseconds: Int64, commit: () -> Void)
+    public func emptyBudgets(_ coordinator: QuotaCoordinator, rawMilliseconds: Int64, commit: () -> Void)
         -> [DatabaseKey]
     {
         var budgets: [DatabaseKey] = []
@@ -218,7 +218,7 @@ public struct KeyRepair {
         return budgets.filter { key in
             defer { commit() }
             return partition.withQuota(
-                key, coordinator: coordinator, steadyMilliseconds: steadyMilliseconds, context: context
+                key, coordinator: coordinator, rawMilliseconds: rawMilliseconds, context: context
             ) { quota in
                 guard quota.account.share.hasRule, quota.rule.kind == .budget, !quota.rule.isApproximate,
                     quota.held > 0

@@ -1,13 +1,13 @@
 /// Tracks this node's spending of a rate and when the tokens are replenished. A meter is never replicated.
 ///
-/// A token is replenished one period after its use, by this node's monotonic clock. No interval of that length can then
+/// A token is replenished one period after its use, by this node's raw clock. No interval of that length can then
 /// contain two uses of it, so nodes need no synchronized clocks.
 import A2CRDT
 
 /// One moment on a node's three clocks, in milliseconds.
 public struct QuotaTime: Sendable {
-    /// The monotonic clock.
-    public let steady: Int64
+    /// The raw clock: a monotonic one that NTP does not slew, so that its rate is within `QuotaRule.driftFactor`.
+    public let raw: Int64
     public let wall: Int64
     /// The partition's hybrid logical clock, never earlier than a received transfer. It delimits fixed windows: a
     /// receiver with a slow clock would otherwise spend a token in the window in which the donor had spent it.
@@ -15,7 +15,7 @@ public struct QuotaTime: Sendable {
 
     /// The largest error of a wall clock to allow for. The clock guard stops a node whose clock is further off.
     public static let wallErrorMillisecondsMax: Int64 = 65_000
-    /// A larger change of the wall clock relative to the monotonic one means that it was set.
+    /// A larger change of the wall clock relative to the raw one means that it was set.
     public static let stepMillisecondsMin: Int64 = 3000
 }
 
@@ -51,7 +51,7 @@ struct Meter {
         switch (kind, rule.kind) {
         case (.sliding, .sliding), (.bucket, .bucket): return
         case (_, .fixed): kind = .fixed(endUnixMilliseconds: .min)
-        case (_, .bucket): kind = .bucket(missing: 0, refilledUpTo: now.steady, lastUse: now.steady)
+        case (_, .bucket): kind = .bucket(missing: 0, refilledUpTo: now.raw, lastUse: now.raw)
         default: kind = .sliding
         }
         runs = []
@@ -63,15 +63,15 @@ struct Meter {
     mutating func spent(_ now: QuotaTime) -> Int64 {
         switch kind {
         case .sliding:
-            while let oldest = runs.first, oldest.last + restMilliseconds <= now.steady {
+            while let oldest = runs.first, oldest.last + restMilliseconds <= now.raw {
                 count -= runs.removeFirst().count
             }
             return count
         case .fixed(let end): return now.stamp < end ? count : 0
         case .bucket(let before, let upTo, let lastUse):
-            let back = Double(max(now.steady - upTo, 0)) * refill / periodMilliseconds
-            let missing = now.steady >= lastUse + restMilliseconds ? 0 : max(before - back, 0)
-            kind = .bucket(missing: missing, refilledUpTo: max(upTo, now.steady), lastUse: lastUse)
+            let back = Double(max(now.raw - upTo, 0)) * refill / periodMilliseconds
+            let missing = now.raw >= lastUse + restMilliseconds ? 0 : max(before - back, 0)
+            kind = .bucket(missing: missing, refilledUpTo: max(upTo, now.raw), lastUse: lastUse)
             return Int64(missing.rounded(.up))
         }
     }
@@ -83,11 +83,11 @@ struct Meter {
         switch kind {
         case .sliding:
             count += tokens
-            if let last = runs.last, time.steady - last.first <= restMilliseconds / 128 {
+            if let last = runs.last, time.raw - last.first <= restMilliseconds / 128 {
                 runs[runs.count - 1] = Run(
-                    first: last.first, last: max(last.last, time.steady), count: last.count + tokens)
+                    first: last.first, last: max(last.last, time.raw), count: last.count + tokens)
             } else {
-                runs.append(Run(first: time.steady, last: time.steady, count: tokens))
+                runs.append(Run(first: time.raw, last: time.raw, count: tokens))
             }
         case .fixed(let end):
             if time.stamp < end {
@@ -98,23 +98,23 @@ struct Meter {
             count = tokens
         case .bucket(let missing, let upTo, let lastUse):
             kind = .bucket(
-                missing: missing + Double(tokens), refilledUpTo: missing > 0 ? upTo : time.steady,
-                lastUse: missing > 0 ? max(lastUse, time.steady) : time.steady)
+                missing: missing + Double(tokens), refilledUpTo: missing > 0 ? upTo : time.raw,
+                lastUse: missing > 0 ? max(lastUse, time.raw) : time.raw)
         }
     }
 
-    /// Treats the tokens that are spent now as used no earlier than the monotonic time `steady`.
-    mutating func postpone(to steady: Int64) {
-        for index in runs.indices { runs[index].last = max(runs[index].last, steady) }
+    /// Treats the tokens that are spent now as used no earlier than the raw time `raw`.
+    mutating func postpone(to raw: Int64) {
+        for index in runs.indices { runs[index].last = max(runs[index].last, raw) }
         if case .bucket(let missing, let upTo, let lastUse) = kind {
-            kind = .bucket(missing: missing, refilledUpTo: upTo, lastUse: max(lastUse, steady))
+            kind = .bucket(missing: missing, refilledUpTo: upTo, lastUse: max(lastUse, raw))
         }
     }
 
     /// Call when this node has given tokens away. With the smaller share the bucket refills more slowly, so the period
     /// after which it counts as full starts again.
     mutating func noteTransfer(_ now: QuotaTime) {
-        if case .bucket = kind { postpone(to: now.steady) }
+        if case .bucket = kind { postpone(to: now.raw) }
     }
 
     /// The milliseconds until enough tokens are replenished that at most `wanted` remain spent; 0 if that is already
@@ -128,11 +128,11 @@ struct Meter {
                 left -= $0.count
                 return left <= wanted
             }
-            return (run?.last ?? now.steady) + restMilliseconds - now.steady
+            return (run?.last ?? now.raw) + restMilliseconds - now.raw
         case .fixed(let end): return end - min(now.stamp, now.wall)
         case .bucket(let missing, _, lastUse: let lastUse):
             let evenly = (missing - Double(wanted)) * periodMilliseconds / max(refill, 1e-9)
-            return Int64(min(evenly.rounded(.up), Double(lastUse + restMilliseconds - now.steady)))
+            return Int64(min(evenly.rounded(.up), Double(lastUse + restMilliseconds - now.raw)))
         }
     }
 
@@ -153,7 +153,7 @@ struct Meter {
             for run in runs {
                 let earlier = run.last <= slotEnd ? booking.runs.removeLast().count : 0
                 if earlier == 0 { slotEnd = run.last + slotMilliseconds }
-                booking.runs.append(.init(last: now.wall - (now.steady - run.last), count: earlier + run.count))
+                booking.runs.append(.init(last: now.wall - (now.raw - run.last), count: earlier + run.count))
             }
             if ahead > 0 { booking.runs.append(.init(last: end, count: ahead)) }
         }

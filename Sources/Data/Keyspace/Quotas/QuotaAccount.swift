@@ -13,7 +13,7 @@ public final class QuotaAccount {
     var spending = Spending()
     var share = Share()
     var demand = Demand()
-    /// The wall clock minus the monotonic clock, at the account's last access.
+    /// The wall clock minus the raw clock, at the account's last access.
     var clockOffsetMilliseconds: Int64 = 0
     var nextUpkeepMilliseconds: Int64 = 0
     /// When the upkeep found a budget's ledger without its key, on the partition's clock; nil if it has not.
@@ -28,7 +28,7 @@ public final class QuotaAccount {
     struct Spending {
         var meter = Meter()
         /// The tokens that are booked but not spent yet. They may be spent until `aheadUntilMilliseconds`, on the
-        /// monotonic clock, or on the partition's clock for a fixed window.
+        /// raw clock, or on the partition's clock for a fixed window.
         var ahead: Int64 = 0
         var aheadUntilMilliseconds: Int64 = 0
         var disk = Disk.hasBooking

@@ -6,26 +6,26 @@ import Synchronization
 /// The last time at which tokens may have been spent without a meter recording it.
 public struct QuotaRest: Equatable, Sendable {
     public let unixMilliseconds: Int64
-    let steadyMilliseconds: Int64
+    let rawMilliseconds: Int64
     /// How far the spender's clock may have been ahead of `unixMilliseconds`, possibly in a later fixed window.
     public var leadMilliseconds = QuotaTime.wallErrorMillisecondsMax
 
     /// For spending at a past time. Only the part of its age that exceeds the maximum clock error counts as elapsed.
-    public init(since unixMilliseconds: Int64, wall: Int64, steady: Int64) {
+    public init(since unixMilliseconds: Int64, wall: Int64, raw: Int64) {
         self.unixMilliseconds = unixMilliseconds
-        steadyMilliseconds = steady - max(wall - unixMilliseconds - QuotaTime.wallErrorMillisecondsMax, 0)
+        rawMilliseconds = raw - max(wall - unixMilliseconds - QuotaTime.wallErrorMillisecondsMax, 0)
     }
 
     /// Whether enough time has passed that the unrecorded tokens are replenished under every rule whose uses are not
     /// booked.
-    public func outlastsUnbooked(steady: Int64) -> Bool {
-        steady - steadyMilliseconds > QuotaRule.unbookedMillisecondsMax + 100
+    public func outlastsUnbooked(raw: Int64) -> Bool {
+        raw - rawMilliseconds > QuotaRule.unbookedMillisecondsMax + 100
     }
 
     /// The time until the unrecorded tokens are replenished under `rule`; 0 if they already are.
     func millisecondsLeft(_ rule: QuotaRule, _ now: QuotaTime) -> Int64 {
         if rule.kind == .fixed { return max(rule.windowEnd(at: unixMilliseconds + leadMilliseconds) - now.stamp, 0) }
-        return max(steadyMilliseconds + Int64(rule.periodMilliseconds * QuotaRule.driftFactor) + 2 - now.steady, 0)
+        return max(rawMilliseconds + Int64(rule.periodMilliseconds * QuotaRule.driftFactor) + 2 - now.raw, 0)
     }
 }
 
@@ -80,7 +80,7 @@ public struct QuotaRoster: Equatable, Sendable {
     public var knownTakeovers: Stamp?
     /// This node and the healthy members that it is linked to are a majority.
     public var reachesMajority = false
-    /// When this process started, on the monotonic clock. No use in an earlier process' booking can be later than this.
+    /// When this process started, on the raw clock. No use in an earlier process' booking can be later than this.
     public var startMilliseconds = Int64.max
     /// By partition, the time at which this process's new copy of it was confirmed. Nil unless the data is spread.
     public var arrivals: [Int: QuotaRest]?
@@ -103,7 +103,7 @@ public struct QuotaRoster: Equatable, Sendable {
         roster.hasOtherNodes = members.count > 1
         guard let arrivals else { return roster }
         roster.arrival = arrivals[partition]
-        roster.startMilliseconds = roster.arrival?.steadyMilliseconds ?? startMilliseconds
+        roster.startMilliseconds = roster.arrival?.rawMilliseconds ?? startMilliseconds
         roster.members = []
         for var member in members {
             let copies = member.copies
@@ -135,11 +135,11 @@ public struct QuotaRoster: Equatable, Sendable {
 public final class QuotaCoordinator: Sendable {
     private let current: Guarded<QuotaRoster>
     private let version = Atomic<UInt64>(1)
-    /// When the lease on this node's share, which a majority grants, ends on the monotonic clock. `wallLease` has the
-    /// same on the wall clock, because the monotonic one stops while the machine is suspended.
-    private let steadyLease = Atomic<Int64>(.min)
+    /// When the lease on this node's share, which a majority grants, ends on the raw clock. `wallLease` has the
+    /// same on the wall clock, because the raw one stops while the machine is suspended.
+    private let rawLease = Atomic<Int64>(.min)
     private let wallLease = Atomic<Int64>(.min)
-    /// See `ClockGuard.peerOffsetMilliseconds`.
+    /// The wall clock that most peers have reached, minus the raw clock.
     private let peerOffset = Atomic<Int64>(-1 << 60)
     private let calls = Guarded<[DatabaseKey]>([])
     private let isCalled = Atomic<Bool>(false)
@@ -169,17 +169,17 @@ public final class QuotaCoordinator: Sendable {
 
     var rosterVersion: UInt64 { version.load(ordering: .acquiring) }
 
-    public func hasLease(steady: Int64, wall: Int64) -> Bool {
-        steady < steadyLease.load(ordering: .relaxed) && wall < wallLease.load(ordering: .relaxed)
+    public func hasLease(raw: Int64, wall: Int64) -> Bool {
+        raw < rawLease.load(ordering: .relaxed) && wall < wallLease.load(ordering: .relaxed)
     }
 
     /// Whether this node knows every node that might create the same budget, and they all count it as a member.
-    public func mayDivide(among roster: QuotaRoster, steady: Int64, wall: Int64) -> Bool {
-        roster.isAdmitted && (roster.isAlone || hasLease(steady: steady, wall: wall))
+    public func mayDivide(among roster: QuotaRoster, raw: Int64, wall: Int64) -> Bool {
+        roster.isAdmitted && (roster.isAlone || hasLease(raw: raw, wall: wall))
     }
 
-    public func extendLease(steady: Int64, wall: Int64) {
-        steadyLease.max(steady, ordering: .relaxed)
+    public func extendLease(raw: Int64, wall: Int64) {
+        rawLease.max(raw, ordering: .relaxed)
         wallLease.max(wall, ordering: .relaxed)
     }
 
@@ -191,28 +191,28 @@ public final class QuotaCoordinator: Sendable {
     /// further behind the peers' is corrected here. Otherwise the tokens would appear to have been replenished.
     func bookingTime(_ now: QuotaTime) -> QuotaTime {
         let toleranceMilliseconds = QuotaTime.wallErrorMillisecondsMax - 5000
-        let wall = max(now.wall, now.steady + peerOffset.load(ordering: .relaxed) - toleranceMilliseconds)
-        return QuotaTime(steady: now.steady, wall: wall, stamp: now.stamp)
+        let wall = max(now.wall, now.raw + peerOffset.load(ordering: .relaxed) - toleranceMilliseconds)
+        return QuotaTime(raw: now.raw, wall: wall, stamp: now.stamp)
     }
 
     /// Records spending that no booking covers. All loops share the cache line, so they write it only once a second.
-    public func noteUnbookedUse(steady: Int64) {
-        if lastUnbookedUse.load(ordering: .relaxed) < steady { lastUnbookedUse.max(steady + 1000, ordering: .relaxed) }
+    public func noteUnbookedUse(raw: Int64) {
+        if lastUnbookedUse.load(ordering: .relaxed) < raw { lastUnbookedUse.max(raw + 1000, ordering: .relaxed) }
     }
 
     /// Whether this node may have spent tokens that no booking records.
-    public func hasUnbookedUse(steady: Int64) -> Bool {
-        lastUnbookedUse.load(ordering: .relaxed) > steady - QuotaRule.unbookedMillisecondsMax - 100
+    public func hasUnbookedUse(raw: Int64) -> Bool {
+        lastUnbookedUse.load(ordering: .relaxed) > raw - QuotaRule.unbookedMillisecondsMax - 100
     }
 
     /// Records that a rate has denied a request while an absent member holds some of its tokens.
-    func noteNeedlessDenial(steady: Int64) {
-        if lastNeedlessDenial.load(ordering: .relaxed) < steady {
-            lastNeedlessDenial.max(steady + 1000, ordering: .relaxed)
+    func noteNeedlessDenial(raw: Int64) {
+        if lastNeedlessDenial.load(ordering: .relaxed) < raw {
+            lastNeedlessDenial.max(raw + 1000, ordering: .relaxed)
         }
     }
 
-    public func deniesNeedlessly(steady: Int64) -> Bool { lastNeedlessDenial.load(ordering: .relaxed) > steady - 5000 }
+    public func deniesNeedlessly(raw: Int64) -> Bool { lastNeedlessDenial.load(ordering: .relaxed) > raw - 5000 }
 
     /// Queues the key for the peer thread, which sends its offers and transfer requests. Called on an event loop.
     func call(for key: DatabaseKey) {

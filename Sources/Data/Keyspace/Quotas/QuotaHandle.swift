@@ -31,31 +31,31 @@ public struct QuotaHandle {
 
     /// Nil if the key is not a quota.
     @inline(__always)
-    public init?(_ key: KeyHandle, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64) {
+    public init?(_ key: KeyHandle, _ coordinator: QuotaCoordinator, rawMilliseconds: Int64) {
         guard let cells = key.shownCollection()?.collection, cells.pointee.type == .quota else { return nil }
-        self.init(anyKey: key, coordinator, steadyMilliseconds: steadyMilliseconds)
+        self.init(anyKey: key, coordinator, rawMilliseconds: rawMilliseconds)
         if cells.pointee.isTouched || !account.share.hasRule { workOutShare() }
         guard account.share.hasRule else { return nil }
     }
 
     /// Creates a handle even if the key is not a quota, as when the quota has been deleted but its ledger remains.
     @inline(__always)
-    public init(anyKey key: KeyHandle, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64) {
+    public init(anyKey key: KeyHandle, _ coordinator: QuotaCoordinator, rawMilliseconds: Int64) {
         let wall = key.context.pointee.nowMilliseconds
         let now = QuotaTime(
-            steady: steadyMilliseconds, wall: wall, stamp: max(wall, key.partition.pointee.momentMilliseconds))
+            raw: rawMilliseconds, wall: wall, stamp: max(wall, key.partition.pointee.momentMilliseconds))
         self.key = key
         self.coordinator = coordinator
         self.now = now
         account = key.partition.pointee.quotas.find(key) ?? Self.open(key, coordinator, now)
-        if abs(now.wall - now.steady - account.clockOffsetMilliseconds) > QuotaTime.stepMillisecondsMin {
+        if abs(now.wall - now.raw - account.clockOffsetMilliseconds) > QuotaTime.stepMillisecondsMin {
             followClock()
         }
-        if now.steady >= account.share.untilMilliseconds || account.share.rosterVersion != coordinator.rosterVersion {
+        if now.raw >= account.share.untilMilliseconds || account.share.rosterVersion != coordinator.rosterVersion {
             workOutShare()
         }
         if account.share.faults.contains(.cutsWindowsByWall) {
-            self.now = QuotaTime(steady: now.steady, wall: wall, stamp: wall)
+            self.now = QuotaTime(raw: now.raw, wall: wall, stamp: wall)
         }
     }
 
@@ -80,7 +80,7 @@ public struct QuotaHandle {
     @inline(never)
     private func followClock() {
         let roster = coordinator.roster(of: key)
-        account.clockOffsetMilliseconds = now.wall - now.steady
+        account.clockOffsetMilliseconds = now.wall - now.raw
         account.forgetShare()
         guard account.spending.isRestored else {
             account.spending.hasNews = true
@@ -99,13 +99,13 @@ public struct QuotaHandle {
     ) {
         let rule = booking?.rule ?? account.rule
         account.spending = QuotaAccount.Spending()
-        account.clockOffsetMilliseconds = now.wall - now.steady
+        account.clockOffsetMilliseconds = now.wall - now.raw
         account.spending.meter.follow(rule, stretch: QuotaRule.driftFactor, now)
         for run in booking?.runs ?? [] {
-            let use = QuotaRest(since: run.lastUnixMilliseconds, wall: now.wall, steady: now.steady)
-            let steady = min(use.steadyMilliseconds, roster.startMilliseconds)
+            let use = QuotaRest(since: run.lastUnixMilliseconds, wall: now.wall, raw: now.raw)
+            let raw = min(use.rawMilliseconds, roster.startMilliseconds)
             account.spending.meter.spend(
-                run.count, rule, QuotaTime(steady: steady, wall: use.unixMilliseconds, stamp: use.unixMilliseconds))
+                run.count, rule, QuotaTime(raw: raw, wall: use.unixMilliseconds, stamp: use.unixMilliseconds))
         }
     }
 
@@ -226,7 +226,7 @@ public struct QuotaHandle {
             share.hindrance != nil || !account.demand.offers.isEmpty
             || ledger.bookings.contains { $0.node != roster.own.node }
             || rule.kind != .budget && holdings.count > roster.members.count { $0.retirement == nil }
-        share.untilMilliseconds = ages ? now.steady + Int64(min(max(rule.periodMilliseconds / 64, 1), 100)) : .max
+        share.untilMilliseconds = ages ? now.raw + Int64(min(max(rule.periodMilliseconds / 64, 1), 100)) : .max
         account.share = share
     }
 
@@ -268,11 +268,11 @@ public struct QuotaHandle {
                 return .resting
             }
             account.spending.rested = rest
-            let time = QuotaTime(steady: rest.steadyMilliseconds, wall: now.wall, stamp: now.stamp)
+            let time = QuotaTime(raw: rest.rawMilliseconds, wall: now.wall, stamp: now.stamp)
             account.spending.meter.spend(rule.tokens(inParts: share.parts) - spent, rule, time)
             // A restored booking seems younger than it is, by the margin for wrong clocks. Its tokens may have been
             // replenished and spent again, so they have to rest like the others.
-            account.spending.meter.postpone(to: time.steady)
+            account.spending.meter.postpone(to: time.raw)
         }
         return !rule.isBooked && (roster.unbookedRest?.millisecondsLeft(rule, now) ?? 0) > 0 ? .resting : nil
     }
@@ -310,20 +310,20 @@ extension KeyHandle {
     }
 
     /// A budget cannot be created while a deleted one's cells are being removed, nor while its owners are unknown.
-    public func mayMakeBudget(_ coordinator: QuotaCoordinator, steadyMilliseconds: Int64) -> Bool {
+    public func mayMakeBudget(_ coordinator: QuotaCoordinator, rawMilliseconds: Int64) -> Bool {
         let ledger = quotaLedger
         if ledger.isClosing, !partition.pointee.isStandalone { return false }
         let roster = coordinator.roster(of: self)
         return !ledger.deals.isEmpty
             || roster.areHoldersCertain
                 && coordinator.mayDivide(
-                    among: roster, steady: steadyMilliseconds, wall: context.pointee.nowMilliseconds)
+                    among: roster, raw: rawMilliseconds, wall: context.pointee.nowMilliseconds)
     }
 
     /// Sets the key's rule, for QUOTASET. `left` is the opening balance of a new budget that is being restored. Returns
     /// false, changing nothing, if the budget cannot be made yet.
     public func setQuota(
-        _ rule: QuotaRule, left: Int64? = nil, _ coordinator: QuotaCoordinator, steadyMilliseconds: Int64
+        _ rule: QuotaRule, left: Int64? = nil, _ coordinator: QuotaCoordinator, rawMilliseconds: Int64
     )
         -> Bool
     {
@@ -332,7 +332,7 @@ extension KeyHandle {
             let roster = coordinator.roster(of: self)
             // On a standalone node a DEL is stable at once.
             let isNew = ledger.deals.isEmpty || partition.pointee.isStandalone && quotaRule?.kind != .budget
-            guard mayMakeBudget(coordinator, steadyMilliseconds: steadyMilliseconds) else { return false }
+            guard mayMakeBudget(coordinator, rawMilliseconds: rawMilliseconds) else { return false }
             if isNew, partition.pointee.isStandalone { for cell in ledger.budgetCells { change(cell) { $0.delete() } } }
             if isNew, let left {
                 change(.opening) { cell in Array("\(rule.limit - left)".utf8).withView { cell.set(.bytes($0)) } }

@@ -6,7 +6,7 @@
 import A2Base
 import A2CRDT
 
-/// All times are on the monotonic clock.
+/// All times are on the raw clock.
 struct Demand {
     /// Tokens requested per horizon, as moving averages over a quarter of a horizon and over two.
     var recent = 0.0
@@ -43,7 +43,7 @@ struct Demand {
     var isAsking: Bool { if case .none = question { false } else { true } }
 
     func offer(of node: UInt8, _ now: QuotaTime) -> QuotaOffer? {
-        offers.first { $0.node == node && now.steady - $0.milliseconds < 1500 }?.offer
+        offers.first { $0.node == node && now.raw - $0.milliseconds < 1500 }?.offer
     }
 }
 
@@ -67,7 +67,7 @@ extension QuotaHandle {
 
     /// The expected demand before a peer's answer could arrive.
     private var soon: Double {
-        let isOver = Double(now.steady - account.demand.lastRequestMilliseconds) > 2 * Self.answerMilliseconds
+        let isOver = Double(now.raw - account.demand.lastRequestMilliseconds) > 2 * Self.answerMilliseconds
         return isOver ? 0 : account.demand.recent * Self.answerMilliseconds / horizonMilliseconds
     }
 
@@ -77,17 +77,17 @@ extension QuotaHandle {
     }
 
     private var isHungry: Bool {
-        now.steady - account.demand.hunger.milliseconds < 300 && account.demand.hunger.amount > available
+        now.raw - account.demand.hunger.milliseconds < 300 && account.demand.hunger.amount > available
     }
 
     @inline(__always)
     private func fade() {
-        let passed = Double(now.steady - account.demand.fadedMilliseconds)
+        let passed = Double(now.raw - account.demand.fadedMilliseconds)
         if passed < 20 { return }
         func kept(_ x: Double) -> Double { 1 / (1 + x * (1 + x / 2 * (1 + x / 3 * (1 + x / 4)))) }
         account.demand.recent *= kept(passed / recentMilliseconds)
         account.demand.lasting *= kept(passed / lastingMilliseconds)
-        account.demand.fadedMilliseconds = now.steady
+        account.demand.fadedMilliseconds = now.raw
     }
 
     // MARK: on a loop
@@ -95,13 +95,13 @@ extension QuotaHandle {
     /// Records a client's request, whether or not it was admitted.
     @inline(__always)
     public func noteRequest(_ amount: Int64) {
-        account.demand.lastRequestMilliseconds = now.steady
+        account.demand.lastRequestMilliseconds = now.raw
         if account.share.isAlone || rule.isApproximate { return }
         fade()
         let weight = Double(min(amount, max(rule.size, remaining))) * horizonMilliseconds
         account.demand.recent += weight / recentMilliseconds
         account.demand.lasting += weight / lastingMilliseconds
-        if now.steady >= account.demand.nextLookMilliseconds, runsDry { lookForGivers() }
+        if now.raw >= account.demand.nextLookMilliseconds, runsDry { lookForGivers() }
     }
 
     private var runsDry: Bool { Double(available) < 1 + soon && need > supply }
@@ -117,9 +117,9 @@ extension QuotaHandle {
         guard !account.share.isAlone, !rule.isApproximate, amount <= (rule.kind == .budget ? remaining : rule.size)
         else { return false }
         let isNews = !isHungry || amount < account.demand.hunger.amount
-        account.demand.hunger = (amount, now.steady)
-        account.demand.shortMilliseconds = now.steady
-        if isNews || now.steady >= account.demand.nextLookMilliseconds { lookForGivers() }
+        account.demand.hunger = (amount, now.raw)
+        account.demand.shortMilliseconds = now.raw
+        if isNews || now.raw >= account.demand.nextLookMilliseconds { lookForGivers() }
         if isNews, !account.demand.isListed, !account.demand.isAsking { coordinator.call(for: account.key) }
         return account.demand.isAsking
     }
@@ -129,12 +129,12 @@ extension QuotaHandle {
     public func noteDenial() {
         guard account.share.hasAbsentHolder else { return }
         account.hasDeniedNeedlessly = true
-        coordinator.noteNeedlessDenial(steady: now.steady)
+        coordinator.noteNeedlessDenial(raw: now.raw)
     }
 
     @inline(never)
     private func lookForGivers() {
-        account.demand.nextLookMilliseconds = now.steady + 50
+        account.demand.nextLookMilliseconds = now.raw + 50
         // If this search precedes any shortage, reset the amount, so that the next shortage triggers a search at once.
         if !isHungry { account.demand.hunger.amount = 0 }
         guard !account.demand.isAsking, !chooseGivers().isEmpty else { return }
@@ -165,7 +165,7 @@ extension QuotaHandle {
             // Estimate from the ledger instead of the offers if a request needs several tokens, which may be more than
             // is offered, or if the ledger records all spending and so is newer than the offers.
             let hasRefused = account.demand.asked.contains {
-                $0.node == node && $0.held == held && now.steady - $0.milliseconds < 300
+                $0.node == node && $0.held == held && now.raw - $0.milliseconds < 300
             }
             let isGuessed = isHungry && (isLong || account.demand.hunger.amount > 1) && !hasRefused
             return (node, isGuessed ? guess : min(account.demand.offer(of: node, now)?.tokens ?? guess, held))
@@ -202,7 +202,7 @@ extension QuotaHandle {
         return QuotaOffer(
             tokens: hindrance != nil || !account.share.hasRule ? 0 : unneeded > 0 ? unneeded : fraction,
             demand: account.demand.lasting,
-            spent: spent, isShort: Double(now.steady - account.demand.shortMilliseconds) < lastingMilliseconds)
+            spent: spent, isShort: Double(now.raw - account.demand.shortMilliseconds) < lastingMilliseconds)
     }
 
     public func hear(_ offer: QuotaOffer, from node: UInt8, isAnswer: Bool) {
@@ -211,8 +211,8 @@ extension QuotaHandle {
         // trip.
         if isAnswer, !isLong, offer.tokens < Double(rule.size) / 64 { offer.tokens = 0 }
         note(offer, of: node)
-        if offer.isShort { account.demand.peerShortMilliseconds = now.steady }
-        account.demand.nextLookMilliseconds = now.steady
+        if offer.isShort { account.demand.peerShortMilliseconds = now.raw }
+        account.demand.nextLookMilliseconds = now.raw
         account.forgetShare()
         guard isAnswer, case .open(let nodes, let until) = account.demand.question else { return }
         account.demand.question =
@@ -221,12 +221,12 @@ extension QuotaHandle {
 
     private func note(_ offer: QuotaOffer, of node: UInt8) {
         account.demand.offers.removeAll { $0.node == node }
-        account.demand.offers.append((node, offer, now.steady))
+        account.demand.offers.append((node, offer, now.raw))
     }
 
     /// Answers a peer that asks for `wanted` tokens, of which a blocked client needs `needed`.
     public func answer(_ asker: QuotaOwner, wanted: Int64, needed: Int64) {
-        account.demand.peerShortMilliseconds = now.steady
+        account.demand.peerShortMilliseconds = now.raw
         // Break the tie, or two nodes that ask at the same time would just swap their tokens.
         if account.demand.isAsking, isHungry, asker.node > coordinator.roster.own.node { return }
         guard account.share.hasRule, !rule.isApproximate else { return }
@@ -238,24 +238,24 @@ extension QuotaHandle {
     /// a blocked client needs; otherwise nil. No further request starts until the answers arrive or
     /// `patienceMilliseconds` have passed.
     public func ask(patienceMilliseconds: Int64) -> (nodes: [UInt8], wanted: Int64, needed: Int64)? {
-        if case .open(_, let until) = account.demand.question, now.steady < until { return nil }
+        if case .open(_, let until) = account.demand.question, now.raw < until { return nil }
         fade()
         let nodes = rule.isApproximate ? [] : chooseGivers()
         account.demand.question =
-            nodes.isEmpty ? .none : .open(nodes: nodes, untilMilliseconds: now.steady + patienceMilliseconds)
+            nodes.isEmpty ? .none : .open(nodes: nodes, untilMilliseconds: now.raw + patienceMilliseconds)
         if nodes.isEmpty { return nil }
         let roster = coordinator.roster(of: key)
         let holdings = holdings(key.quotaLedger, roster)
         account.demand.asked.removeAll { nodes.contains($0.node) }
         for member in roster.members where nodes.contains(member.owner.node) {
             let node = member.owner.node
-            account.demand.asked.append((node, held(by: member, holdings), now.steady))
+            account.demand.asked.append((node, held(by: member, holdings), now.raw))
             var taken =
                 account.demand.offer(of: node, now) ?? QuotaOffer(tokens: 0, demand: 0, spent: 0, isShort: false)
             taken.tokens = 0
             note(taken, of: node)
         }
-        account.demand.shortMilliseconds = now.steady
+        account.demand.shortMilliseconds = now.raw
         key.partition.pointee.quotas.counts.questions += nodes.count
         let needed = isHungry ? account.demand.hunger.amount - available : 0
         return (nodes, max(Int64((need - supply).rounded(.up)), needed, 1), needed)
@@ -275,13 +275,13 @@ extension QuotaHandle {
         }
         account.demand.isListed =
             isAsking
-            || account.share.hasRule && (offer.isShort || now.steady - account.demand.peerShortMilliseconds < 1500)
+            || account.share.hasRule && (offer.isShort || now.raw - account.demand.peerShortMilliseconds < 1500)
         if !mayWrite || !account.demand.isListed || isLong { account.demand.pledge = nil }
         if !account.demand.isListed { account.demand.offers = [] }
-        guard account.demand.isListed, now.steady >= account.demand.nextOfferMilliseconds else {
+        guard account.demand.isListed, now.raw >= account.demand.nextOfferMilliseconds else {
             return (account.demand.isListed, false)
         }
-        account.demand.nextOfferMilliseconds = now.steady + 240
+        account.demand.nextOfferMilliseconds = now.raw + 240
         if mayWrite, !isLong { evenOut() }
         return (true, true)
     }
@@ -297,7 +297,7 @@ extension QuotaHandle {
             account.demand.pledge = goesOn ? (node, tokens - paid) : nil
             return
         }
-        guard Double(now.steady - account.demand.pledgedMilliseconds) >= recentMilliseconds, account.demand.lasting >= 1
+        guard Double(now.raw - account.demand.pledgedMilliseconds) >= recentMilliseconds, account.demand.lasting >= 1
         else { return }
         let nodes = holdings(key.quotaLedger, roster).compactMap {
             holding -> (node: UInt8, held: Double, demand: Double)? in
@@ -311,7 +311,7 @@ extension QuotaHandle {
         let total = max(poor.held + rich.held, 0)
         let unfair = total * poor.demand / (poor.demand + rich.demand) - poor.held
         guard unfair > 0.15 * total + total.squareRoot() else { return }
-        account.demand.pledgedMilliseconds = now.steady
+        account.demand.pledgedMilliseconds = now.raw
         account.demand.pledge = (poor.node, max(Int64(min(unfair / 2, Double(account.share.tokens) / 8)), 1))
     }
 }

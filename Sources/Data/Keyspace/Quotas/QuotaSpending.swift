@@ -8,7 +8,7 @@ extension QuotaHandle {
         if let hindrance = account.share.hindrance { return hindrance }
         // No node ever takes over another's budget, so a budget needs no lease.
         if account.share.isAlone || rule.isApproximate || rule.kind == .budget { return nil }
-        return coordinator.hasLease(steady: now.steady, wall: now.wall) || account.share.faults.contains(.noIsolation)
+        return coordinator.hasLease(raw: now.raw, wall: now.wall) || account.share.faults.contains(.noIsolation)
             ? nil : .isolated
     }
 
@@ -65,11 +65,11 @@ extension QuotaHandle {
             // For a fixed window, date the use later by the maximum clock error, because a joining node with a slower
             // clock enters this window later.
             return coordinator.noteUnbookedUse(
-                steady: now.steady + (rule.kind == .fixed ? QuotaTime.wallErrorMillisecondsMax : 0))
+                raw: now.raw + (rule.kind == .fixed ? QuotaTime.wallErrorMillisecondsMax : 0))
         }
         account.spending.ahead -= amount
         if account.spending.ahead < 0
-            || (rule.kind == .fixed ? now.stamp : now.steady) >= account.spending.aheadUntilMilliseconds
+            || (rule.kind == .fixed ? now.stamp : now.raw) >= account.spending.aheadUntilMilliseconds
         {
             book(ahead: min(account.share.tokens / 64, free))
         }
@@ -144,7 +144,7 @@ extension QuotaHandle {
         account.spending.hasNews = false
         account.spending.isRestored = false
         account.spending.aheadUntilMilliseconds =
-            rule.kind == .fixed ? rule.windowEnd(at: now.stamp) : now.steady + account.spending.meter.slotMilliseconds
+            rule.kind == .fixed ? rule.windowEnd(at: now.stamp) : now.raw + account.spending.meter.slotMilliseconds
         if rule.isBooked { account.spending.disk = .lacksBooking }
         if !booking.runs.isEmpty {
             key.change(.booking(node)) { cell in booking.encoded.withView { cell.set(.bytes($0)) } }

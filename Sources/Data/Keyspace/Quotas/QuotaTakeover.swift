@@ -50,7 +50,7 @@ extension QuotaHandle {
         workOutShare()
         guard key.quotaLedger.takeovers.contains(where: { $0.heir == roster.own.node }) else { return false }
         // A member that returns should get its share back soon.
-        account.nextUpkeepMilliseconds = now.steady
+        account.nextUpkeepMilliseconds = now.raw
         return true
     }
 
@@ -81,7 +81,7 @@ extension QuotaHandle {
         }
         var pending = pending
         if pending.rest == nil, known >= pending.stamp || roster.faults.contains(.takesOverAtOnce) {
-            pending.rest = QuotaRest(since: now.stamp, wall: now.wall, steady: now.steady)
+            pending.rest = QuotaRest(since: now.stamp, wall: now.wall, raw: now.raw)
         }
         let isRested = pending.rest.map {
             $0.millisecondsLeft(rule, now) == 0 || roster.faults.contains(.inheritsUnrested)

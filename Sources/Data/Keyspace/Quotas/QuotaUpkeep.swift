@@ -12,12 +12,12 @@ extension QuotaHandle {
         workOutShare()
         let ledger = key.quotaLedger
         let roster = coordinator.roster(of: key)
-        account.nextUpkeepMilliseconds = now.steady + Int64(min(horizonMilliseconds / 4, 3000))
+        account.nextUpkeepMilliseconds = now.raw + Int64(min(horizonMilliseconds / 4, 3000))
         // Write-offs need no lease. A node that has joined while a member is dead may not get one for a long time.
         recordWriteOffs(ledger, roster)
         // The remaining steps need a lease: bookings expire by the wall clock, and without a lease the peers have not
         // confirmed that clock.
-        guard coordinator.mayDivide(among: roster, steady: now.steady, wall: now.wall) || rule.isApproximate else {
+        guard coordinator.mayDivide(among: roster, raw: now.raw, wall: now.wall) || rule.isApproximate else {
             return true
         }
         if rule.kind == .fixed { holdClock() }
@@ -38,7 +38,7 @@ extension QuotaHandle {
                 key.change(.booking(node)) { $0.delete() }
             }
         }
-        let isIdle = Double(now.steady - account.demand.lastRequestMilliseconds) > max(2 * horizonMilliseconds, 2000)
+        let isIdle = Double(now.raw - account.demand.lastRequestMilliseconds) > max(2 * horizonMilliseconds, 2000)
         guard isIdle, spent == 0, !hasTakeovers, !account.demand.isListed, !isAsking else { return true }
         if rule.kind != .budget { giveBack(key.quotaLedger, roster) }
         return isOrphaned
@@ -98,7 +98,7 @@ extension QuotaHandle {
             + [isThere ? key.describe()?.stamp : nil]
         let since = stamps.reduce(account.orphanedMilliseconds ?? now.stamp) { max($0, $1?.unixMilliseconds ?? 0) }
         account.orphanedMilliseconds = since
-        account.nextUpkeepMilliseconds = now.steady
+        account.nextUpkeepMilliseconds = now.raw
         guard key.partition.pointee.isStandalone || key.partition.pointee.settleCut.unixMilliseconds > since else {
             return true
         }
@@ -162,12 +162,12 @@ extension UnsafeMutablePointer<Partition> {
     }
 
     public func withQuota<Result>(
-        _ key: DatabaseKey, coordinator: QuotaCoordinator, steadyMilliseconds: Int64,
+        _ key: DatabaseKey, coordinator: QuotaCoordinator, rawMilliseconds: Int64,
         context: UnsafeMutablePointer<ExecutionContext>,
         body: (QuotaHandle) -> Result
     ) -> Result {
         key.withPlace {
-            body(QuotaHandle(anyKey: handle($0, context), coordinator, steadyMilliseconds: steadyMilliseconds))
+            body(QuotaHandle(anyKey: handle($0, context), coordinator, rawMilliseconds: rawMilliseconds))
         }
     }
 
@@ -188,12 +188,12 @@ extension UnsafeMutablePointer<Partition> {
     /// Runs one slice of the quota upkeep: one bucket of ledgers, which peers may have written, and some of the
     /// accounts.
     public func keepQuotasUp(
-        _ coordinator: QuotaCoordinator, steadyMilliseconds now: Int64,
+        _ coordinator: QuotaCoordinator, rawMilliseconds now: Int64,
         _ context: UnsafeMutablePointer<ExecutionContext>
     ) {
         let (keys, next) = quotaLedgers(from: pointee.quotas.ledgerPosition)
         for key in keys {
-            let lost = withQuota(key, coordinator: coordinator, steadyMilliseconds: now, context: context) {
+            let lost = withQuota(key, coordinator: coordinator, rawMilliseconds: now, context: context) {
                 $0.account.share.hasRule ? $0.writtenOff : 0
             }
             pointee.quotas.writtenOffSoFar &+= Int(lost)
@@ -205,7 +205,7 @@ extension UnsafeMutablePointer<Partition> {
             let account = pointee.quotas.accounts[place]
             let stays =
                 now < account.nextUpkeepMilliseconds
-                || withQuota(account.key, coordinator: coordinator, steadyMilliseconds: now, context: context) {
+                || withQuota(account.key, coordinator: coordinator, rawMilliseconds: now, context: context) {
                     $0.keepUp()
                 }
             if !stays { pointee.quotas.remove(at: place) }

@@ -349,9 +349,10 @@ private func deniedQuotas(_ facts: HealthFacts) -> [Observation] {
     guard quotas.isUsed.load(ordering: .relaxed), !facts.node.isLoading, facts.node.writeGate == nil else { return [] }
     let roster = quotas.roster
     let names = roster.absentMembers.map { "node \($0.owner.node)" }.joined(separator: ", ")
-    guard quotas.mayDivide(among: roster, steady: facts.steadyMilliseconds, wall: facts.unixMilliseconds) else {
+    let raw = facts.node.process.rawMilliseconds()
+    guard quotas.mayDivide(among: roster, raw: raw, wall: facts.unixMilliseconds) else {
         return .when(!names.isEmpty, "it denies rate limits while it waits for \(names)")
     }
-    guard !names.isEmpty, quotas.deniesNeedlessly(steady: facts.steadyMilliseconds) else { return [] }
+    guard !names.isEmpty, quotas.deniesNeedlessly(raw: raw) else { return [] }
     return [Observation(evidence: "it denies requests to rate limits whose tokens are on \(names)", severity: .warning)]
 }

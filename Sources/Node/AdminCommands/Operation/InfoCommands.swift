@@ -359,7 +359,7 @@ extension InfoReport {
         let roster = node.quotas.roster
         let owners = roster.members.filter { $0.retirement == nil }
         let hasLease =
-            owners.count == 1 || node.quotas.hasLease(steady: node.process.steadyMilliseconds(), wall: nowMilliseconds)
+            owners.count == 1 || node.quotas.hasLease(raw: node.process.rawMilliseconds(), wall: nowMilliseconds)
         let numbers = [
             ("keys", counts.keys), ("admitted", counts.admitted), ("denied", counts.denied),
             ("denied_unsure", counts.deniedUnsure),

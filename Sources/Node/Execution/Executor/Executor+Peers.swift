@@ -182,12 +182,12 @@ extension Executor {
 
     /// Empties the quota budgets of a partition. Returns those that had tokens, or nil if the partition cannot be
     /// written now.
-    public mutating func emptyBudgets(in index: Int, steadyMilliseconds: Int64) -> [DatabaseKey]? {
+    public mutating func emptyBudgets(in index: Int, rawMilliseconds: Int64) -> [DatabaseKey]? {
         guard acquireUnlessParked(index) else { return nil }
         defer { locking.release(index) }
         guard mayWrite(in: index) else { return nil }
         let quotas = node.quotas
-        return KeyRepair(partitions[index], context).emptyBudgets(quotas, steadyMilliseconds: steadyMilliseconds) {
+        return KeyRepair(partitions[index], context).emptyBudgets(quotas, rawMilliseconds: rawMilliseconds) {
             commitOne(index)
         }
     }

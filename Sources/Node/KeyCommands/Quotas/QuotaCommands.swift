@@ -35,7 +35,7 @@ extension Invocation {
     /// the request.
     @inline(__always)
     func quota(_ key: KeyHandle) -> QuotaHandle? {
-        QuotaHandle(key, node.quotas, steadyMilliseconds: node.process.steadyMilliseconds())
+        QuotaHandle(key, node.quotas, rawMilliseconds: node.process.rawMilliseconds())
     }
 
     func quotaAmount(_ index: Int) throws(CommandError) -> Int64 {
@@ -57,7 +57,7 @@ extension Invocation {
         guard key.name.count <= QuotaHandle.nameBytesMax else {
             throw .fixed("ERR the name of a quota has at most 1024 bytes")
         }
-        guard key.setQuota(rule, left: left, node.quotas, steadyMilliseconds: node.process.steadyMilliseconds()) else {
+        guard key.setQuota(rule, left: left, node.quotas, rawMilliseconds: node.process.rawMilliseconds()) else {
             throw .fixed(
                 "TRYAGAIN this node cannot make the budget yet: it is joining or isolated, or the members are forgetting a deleted one, which waits for a member that is down"
             )
@@ -107,7 +107,7 @@ private func set(_ call: inout Invocation) throws(CommandError) {
     guard (key.type ?? .quota) == .quota || key.bytes(of: key.peek())?.canonicalInteger != nil else { throw .wrongType }
     let changeCount = call.quotaChangeCount
     if kind == .budget,
-        !key.mayMakeBudget(call.node.quotas, steadyMilliseconds: call.node.process.steadyMilliseconds()),
+        !key.mayMakeBudget(call.node.quotas, rawMilliseconds: call.node.process.rawMilliseconds()),
         call.awaitTokens(since: changeCount, milliseconds: 8000)
     {
         return

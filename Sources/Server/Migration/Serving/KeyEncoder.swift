@@ -67,7 +67,7 @@ final class KeyEncoder {
     /// The key's value as a string; nil for any other type. Redis has no quotas, so a quota yields its remaining
     /// amount.
     private func string(of key: KeyHandle) -> [UInt8]? {
-        if let quota = QuotaHandle(key, node.quotas, steadyMilliseconds: SystemClock.monotonicMilliseconds) {
+        if let quota = QuotaHandle(key, node.quotas, rawMilliseconds: SystemClock.rawMilliseconds) {
             return Array("\(quota.remaining)".utf8)
         }
         return key.bytes(of: key.peek())?.array

@@ -86,7 +86,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
 
     static var moment: Moment {
         Moment(
-            unixMilliseconds: SystemClock.wallMilliseconds, monotonicMilliseconds: SystemClock.monotonicMilliseconds)
+            unixMilliseconds: SystemClock.wallMilliseconds, monotonicMilliseconds: SystemClock.monotonicMilliseconds,
+            rawMilliseconds: SystemClock.rawMilliseconds)
     }
 
     /// Runs until a stop is requested.

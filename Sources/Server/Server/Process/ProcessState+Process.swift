@@ -55,8 +55,6 @@ extension ProcessInterface {
             return sum
         }
         keyspaceStatuses = { box.shared?.voting.statuses ?? [] }
-        wallMicroseconds = { SystemClock.wallMicroseconds }
-        steadyMilliseconds = { SystemClock.monotonicMilliseconds }
         reserveForJoin = { partition in
             guard let shared = box.shared else { return }
             // The wait can be short: if a loop has not acknowledged in time, the partition's lock still keeps it out.
@@ -104,6 +102,9 @@ extension ProcessInterface {
 
     /// The parts that need no state of the process.
     private mutating func useSystem() {
+        wallMicroseconds = { SystemClock.wallMicroseconds }
+        steadyMilliseconds = { SystemClock.monotonicMilliseconds }
+        rawMilliseconds = { SystemClock.rawMilliseconds }
         let ticks: UInt64 = 1 << 30
         nanosecondsPerTick = Double(TickScale().nanoseconds(ticks)) / Double(ticks)
         shiftWallClock = { SimulatedFaults.shiftWallClock(milliseconds: $0) }

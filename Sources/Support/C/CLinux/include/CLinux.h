@@ -177,6 +177,12 @@ static inline int64_t a2_monotonic_nanoseconds(void) {
     return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
 }
 
+static inline int64_t a2_raw_nanoseconds(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC_RAW, &now);
+    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
+
 static inline uint64_t a2_ticks(void) {
 #if defined(__x86_64__)
     return __builtin_ia32_rdtsc();
