@@ -450,4 +450,46 @@ import Testing
                 gaps.count >= 3 && gaps.allSatisfy { 12_000...12_400 ~= $0 }, "tokens return after \(gaps) ms")
         }
     }
+
+    @Test(
+        "Wrong clocks before and after a restart refill no rate limit",
+        arguments: [(0, 0, [150_000]), (0, 0, [150_000, -10_000]), (-55_000, 110_000, [])] as [(Int64, Int64, [Int64])])
+    func quotaAfterRestart(errorMilliseconds: Int64, stepWhileDownMilliseconds: Int64, stepsMilliseconds: [Int64]) {
+        simulate(Layout()) { cluster in
+            func takes() -> Bool { cluster.ask(cluster[1], "QUOTATAKE 1 q AMOUNT 10").elements?.first?.integer == 0 }
+            cluster.expectedErrors.append("clock")
+            cluster[1].machine.wallOffsetMilliseconds += errorMilliseconds
+            cluster.ask(cluster[1], "QUOTASET q 30 120")
+            cluster.pass(milliseconds: 3000)
+            let start = cluster.nowMilliseconds
+            for node in cluster.nodes { cluster.ask(node, "QUOTATAKE 1 q AMOUNT 10") }
+            cluster.stop(cluster[1])
+            cluster[1].machine.wallOffsetMilliseconds += stepWhileDownMilliseconds
+            cluster.start(cluster[1])
+            cluster.awaitReady(cluster.nodes)
+            cluster.expect(!takes(), "the restart has refilled the limit")
+            for step in stepsMilliseconds {
+                for node in cluster.nodes { node.machine.wallOffsetMilliseconds += step }
+                cluster.pass(milliseconds: 3000)
+                cluster.expect(!takes(), "the step has refilled the limit")
+            }
+            cluster.wait(milliseconds: 130_000) { takes() ? nil : "the tokens have not returned" }
+            let waited = cluster.nowMilliseconds - start
+            cluster.expect(waited >= 120_000, "the tokens have returned after \(waited) ms")
+        }
+    }
+
+    @Test("A bucket refills after a restart while NTP slews the clock", arguments: [-8000, 8000])
+    func slewedBucketAfterRestart(milliseconds: Int64) {
+        simulate(Layout(regions: [1])) { cluster in
+            cluster.ask(cluster[1], "QUOTASET q 10 600 BUCKET 10")
+            cluster.ask(cluster[1], "QUOTATAKE 1 q AMOUNT 10")
+            cluster.stop(cluster[1])
+            cluster.start(cluster[1])
+            cluster[1].machine.slew(milliseconds: milliseconds)
+            cluster.wait(milliseconds: 70_000) {
+                cluster.ask(cluster[1], "QUOTATAKE 1 q DRYRUN").elements?.first?.integer == 0 ? nil : "no token is back"
+            }
+        }
+    }
 }

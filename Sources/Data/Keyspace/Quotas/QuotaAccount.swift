@@ -36,6 +36,8 @@ public final class QuotaAccount {
         var hasNews = false
         /// This process has spent nothing: the meter comes from an earlier process' booking, dated by the wall clock.
         var isRestored = true
+        /// The wall clock minus the raw clock, when that booking was read.
+        var restoredOffsetMilliseconds: Int64 = 0
         var rested: QuotaRest?
     }
 

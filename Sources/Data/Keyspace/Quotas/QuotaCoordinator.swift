@@ -187,10 +187,11 @@ public final class QuotaCoordinator: Sendable {
         peerOffset.store(min(max(offsetMilliseconds, -1 << 42), 1 << 42), ordering: .relaxed)
     }
 
-    /// The time with which bookings are dated. Readers allow only for the usual clock error, so a wall clock that is
-    /// further behind the peers' is corrected here. Otherwise the tokens would appear to have been replenished.
+    /// The time with which bookings are dated. Of the margin for wrong clocks, a minute is for the reader's. So a wall
+    /// clock that is behind the peers' by more than the rest is corrected here. Otherwise the tokens would appear to have
+    /// been replenished.
     func bookingTime(_ now: QuotaTime) -> QuotaTime {
-        let toleranceMilliseconds = QuotaTime.wallErrorMillisecondsMax - 5000
+        let toleranceMilliseconds = QuotaTime.wallErrorMillisecondsMax - 60_000
         let wall = max(now.wall, now.raw + peerOffset.load(ordering: .relaxed) - toleranceMilliseconds)
         return QuotaTime(raw: now.raw, wall: wall, stamp: now.stamp)
     }

@@ -87,9 +87,12 @@ public struct QuotaHandle {
             account.spending.ahead = 0
             return
         }
+        // Only a clock that was ahead has made the booking look too old. A later time would make it look older still.
+        guard account.clockOffsetMilliseconds < account.spending.restoredOffsetMilliseconds else { return }
         let former = account.spending
         let spent = account.spending.meter.spent(now)
         Self.restore(account, booking: key.quotaLedger.booking(of: roster.own.node), roster: roster, now: now)
+        account.spending.meter.refill = former.meter.refill
         if account.spending.meter.spent(now) < spent { account.spending = former }
     }
 
@@ -100,6 +103,7 @@ public struct QuotaHandle {
         let rule = booking?.rule ?? account.rule
         account.spending = QuotaAccount.Spending()
         account.clockOffsetMilliseconds = now.wall - now.raw
+        account.spending.restoredOffsetMilliseconds = account.clockOffsetMilliseconds
         account.spending.meter.follow(rule, stretch: QuotaRule.driftFactor, now)
         for run in booking?.runs ?? [] {
             let use = QuotaRest(since: run.lastUnixMilliseconds, wall: now.wall, raw: now.raw)
