@@ -4,10 +4,10 @@
 public struct Moment: Equatable, Sendable {
     public var unixMilliseconds: Int64
     public var monotonicMilliseconds: Int64
-    /// The time of `SystemClock.rawMilliseconds`, by which quotas measure their intervals.
+    /// The time of `SystemClock.rawMilliseconds`, which NTP does not slew.
     public var rawMilliseconds: Int64
 
-    /// A moment that no quota sees may leave out the raw time.
+    /// Only quotas and the time of strong keyspaces need the raw time.
     public init(unixMilliseconds: Int64, monotonicMilliseconds: Int64, rawMilliseconds: Int64? = nil) {
         self.unixMilliseconds = unixMilliseconds
         self.monotonicMilliseconds = monotonicMilliseconds

@@ -53,14 +53,15 @@ public struct PeerClocks: Sendable {
     public mutating func update(_ clocks: [ClosedRange<Int64>], _ now: Moment) -> Bool {
         earliest = clocks.map(\.lowerBound).sorted()
         latest = clocks.map(\.upperBound).sorted()
-        let hasOwnClockJumped = pace.noteOwnClock(now)
+        let hasOwnClockJumped = pace.noteOwnClocks(now)
         if isEmpty { return hasOwnClockJumped }
-        let drift = pace.follow(medianUnixMilliseconds(at: now), now)
-        for index in readings.indices { readings[index].leadMilliseconds += drift ?? 0 }
-        for index in agreements.indices { agreements[index].last.leadMilliseconds += drift ?? 0 }
+        let (drift, hasJumped) = pace.follow(
+            medianUnixMilliseconds(at: now), isTied: !mayMiddleClocksBeEqual(at: now), now)
+        for index in readings.indices { readings[index].leadMilliseconds += drift }
+        for index in agreements.indices { agreements[index].last.leadMilliseconds += drift }
         addReading(at: now)
         reviewAgreement(at: now)
-        return drift == nil || hasOwnClockJumped
+        return hasJumped || hasOwnClockJumped
     }
 
     var driftMilliseconds: Int64 { pace.driftMilliseconds }
@@ -171,45 +172,47 @@ public struct PeerClocks: Sendable {
     }
 }
 
-/// Separates the drift of the median clock against the monotonic one from its jumps. NTP slews the monotonic clock
-/// together with the wall clock, by up to a twelfth.
+/// Separates the drift of the median clock against the monotonic one from its jumps.
+///
+/// NTP slews the monotonic clock together with the wall clock, by up to a twelfth. The raw clock shows that even while
+/// no majority of the clocks is in reach.
 private struct MedianPace: Sendable {
     /// How much the median has gained on the monotonic clock, without its jumps.
     private(set) var driftMilliseconds: Int64 = 0
     /// The median's lead over the monotonic clock. It moves only as far as the bounds of the median force it to.
     private var medianLeadMilliseconds: Int64?
-    private var ownLeadMilliseconds: Int64?
-    /// The monotonic time of the last reading of the median; nil if this node's clock has jumped since.
-    private var readMilliseconds: Int64?
-    /// What may have been slewed while no peer was heard. It holds until all clocks have been read again.
-    private var unseenSlew = (milliseconds: Int64(0), untilMilliseconds: Int64.min)
+    private var last: Moment?
+    /// How far the monotonic clock has been slewed since the last reading of the median.
+    private var slewMilliseconds: Int64 = 0
 
-    private static let slewDivisor: Int64 = 10
+    /// A smaller difference of the rates is the ordinary correction of an oscillator, which makes the monotonic clock
+    /// the better one. A larger one means that the thread has lost its core between the readings of the two clocks.
+    private static let slewDivisors: (slowest: Int64, fastest: Int64) = (2000, 8)
 
     /// Returns whether this node's wall clock has jumped.
-    mutating func noteOwnClock(_ now: Moment) -> Bool {
-        let lead = now.unixMilliseconds - now.monotonicMilliseconds
-        let step = lead - (exchange(&ownLeadMilliseconds, with: lead) ?? lead)
-        guard abs(step) > LogClock.negligibleLagMilliseconds else { return false }
-        // A slew moves both clocks alike, so what the median gains now has another cause.
-        readMilliseconds = nil
-        unseenSlew.untilMilliseconds = .min
-        return true
+    mutating func noteOwnClocks(_ now: Moment) -> Bool {
+        guard let last = exchange(&last, with: now) else { return false }
+        let elapsed = now.monotonicMilliseconds - last.monotonicMilliseconds
+        let slew = elapsed - (now.rawMilliseconds - last.rawMilliseconds)
+        if abs(slew) > 1 + elapsed / Self.slewDivisors.slowest, abs(slew) <= elapsed / Self.slewDivisors.fastest {
+            slewMilliseconds += slew
+        }
+        return abs(now.unixMilliseconds - last.unixMilliseconds - elapsed) > LogClock.negligibleLagMilliseconds
     }
 
-    /// Returns the drift since the last reading of the median; nil if the median has jumped.
-    mutating func follow(_ median: ClosedRange<Int64>, _ now: Moment) -> Int64? {
-        let steady = now.monotonicMilliseconds
-        let expected = medianLeadMilliseconds.map { steady + $0 } ?? now.unixMilliseconds
+    /// Returns the drift since the last reading of the median, and whether the median has jumped as well. In a tie, the
+    /// clock that moves the median may be the wrong one, and on its way to the right time.
+    mutating func follow(_ median: ClosedRange<Int64>, isTied: Bool, _ now: Moment) -> (
+        driftMilliseconds: Int64, hasJumped: Bool
+    ) {
+        let slew = exchange(&slewMilliseconds, with: 0)
+        let expected = medianLeadMilliseconds.map { now.monotonicMilliseconds + $0 - slew } ?? now.unixMilliseconds
         let gain = median.nearest(to: expected) - expected
-        medianLeadMilliseconds = expected + gain - steady
-        let slew = (steady - (exchange(&readMilliseconds, with: steady) ?? steady)) / Self.slewDivisor
-        if slew > unseenSlew.milliseconds || steady > unseenSlew.untilMilliseconds {
-            unseenSlew = (slew, steady + LogClock.confirmationMilliseconds)
-        }
-        guard abs(gain) <= max(unseenSlew.milliseconds, LogClock.negligibleLagMilliseconds) else { return nil }
-        driftMilliseconds += gain
-        return gain
+        medianLeadMilliseconds = expected + gain - now.monotonicMilliseconds
+        let hasJumped = abs(gain) > LogClock.negligibleLagMilliseconds
+        let drift = (hasJumped || isTied ? 0 : gain) - slew
+        driftMilliseconds += drift
+        return (drift, hasJumped)
     }
 }
 
@@ -362,7 +365,8 @@ struct LogClock {
         let median = peers.medianUnixMilliseconds(at: now)
         let isAgreed = median.upperBound - median.lowerBound < Self.stepMilliseconds
         // If the two middle clocks differ at all, aim for the time between them that is nearest to the log's own.
-        let aim = isAgreed && peers.mayMiddleClocksBeEqual(at: now) ? now.unixMilliseconds : unixMilliseconds
+        let isTied = !peers.mayMiddleClocksBeEqual(at: now)
+        let aim = isAgreed && !isTied ? now.unixMilliseconds : unixMilliseconds
         let error = median.nearest(to: aim) - unixMilliseconds
         // Steering would shorten the TTLs that count from a lagging time, so even a small lag becomes an offset.
         let steered = -Self.stepMilliseconds...Self.negligibleLagMilliseconds
@@ -376,7 +380,8 @@ struct LogClock {
             steppedMilliseconds = steady
             jumpMilliseconds = 0
         } else if case let allowed = (steady - steeredMilliseconds) / Self.steeringDivisor, allowed > 0 {
-            timeMilliseconds += (-min(allowed, elapsed)...allowed).nearest(to: error)
+            // The earlier clock of a tie may be a slow one that NTP is slewing, and following it would shorten TTLs.
+            timeMilliseconds += (-min(allowed, elapsed)...(isTied ? 0 : allowed)).nearest(to: error)
             steeredMilliseconds = steady
         }
         reviewDoubt(at: now, peers)

@@ -30,7 +30,7 @@ public enum SystemClock {
     @inline(__always)
     public static var monotonicMilliseconds: Int64 { monotonicNanoseconds / 1_000_000 }
 
-    /// A monotonic clock that NTP does not adjust, for quotas. It drifts a little all the time, whereas the other one
+    /// A monotonic clock that NTP does not adjust. It drifts a little all the time, whereas the other one
     /// runs a twelfth faster or slower while a clock is slewed. The two count from different points.
     @inline(__always)
     public static var rawMilliseconds: Int64 { (simulated?.rawNanoseconds ?? a2_raw_nanoseconds()) / 1_000_000 }

@@ -95,7 +95,6 @@ private final class LockStory {
             lock()
         case .setAllClocks: if absent == nil { setAllClocks() }
         case .slewClock:
-            guard absent == nil else { break }
             cluster.pass(milliseconds: 2000)
             let milliseconds: Int64 = cluster.pick([-1500, -300, 300, 1500])
             cluster.slew(cluster[1], milliseconds: milliseconds)
@@ -302,6 +301,58 @@ extension SimulatedCluster {
             cluster.pass(milliseconds: 8000)
             cluster.makeOwner(3)
             cluster.checkLock(afterMilliseconds: 0)
+        }
+    }
+
+    @Test("A lock keeps its length although the next owner was slewed beside a dead voter", arguments: [false, true])
+    func slewBesideDeadVoter(startsBehind: Bool) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.makeOwner(2)
+            cluster.crash([cluster[1]], losesPower: false) {
+                if startsBehind {
+                    cluster.stop(cluster[3])
+                    cluster[3].machine.wallOffsetMilliseconds -= 3000
+                    cluster.start(cluster[3])
+                    cluster.pass(milliseconds: 5000)
+                }
+                cluster.lock()
+                cluster.slew(cluster[3], milliseconds: 3000)
+            }
+            cluster.pass(milliseconds: 10_000)
+            cluster.makeOwner(3)
+            cluster.checkLock(afterMilliseconds: 0)
+        }
+    }
+
+    @Test("Beside a dead voter, the owner does not follow a slew of either clock", arguments: [2, 3], [-3000, 3000])
+    func slewInTie(id: Int, milliseconds: Int64) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.makeOwner(2)
+            cluster.crash([cluster[1]], losesPower: false) {
+                cluster.lock()
+                cluster.slew(cluster[id], milliseconds: milliseconds)
+                cluster.checkLock(afterMilliseconds: 1000)
+            }
+            cluster.checkLock(afterMilliseconds: 10_000)
+        }
+    }
+
+    @Test("A lock keeps its length although the slow clock with which its owner began is then slewed")
+    func slewAfterSlowStart() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            for node in cluster.nodes { cluster.stop(node) }
+            cluster[1].machine.wallOffsetMilliseconds -= 3000
+            cluster.pass(milliseconds: 5000)
+            for id in [1, 2] { cluster.start(cluster[id]) }
+            cluster.lock()
+            cluster[1].machine.slew(milliseconds: 3000)
+            // Only a busy owner reads the clocks often enough to take a slew for small errors.
+            for _ in 0..<180 { cluster.checkLock(afterMilliseconds: 200) }
+            cluster.start(cluster[3])
+            cluster.checkLock(afterMilliseconds: 10_000)
         }
     }
 

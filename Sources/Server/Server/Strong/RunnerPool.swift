@@ -182,7 +182,9 @@ final class RunnerPool: Sendable {
     }
 
     private var now: Moment {
-        Moment(unixMilliseconds: SystemClock.wallMilliseconds, monotonicMilliseconds: SystemClock.monotonicMilliseconds)
+        Moment(
+            unixMilliseconds: SystemClock.wallMilliseconds, monotonicMilliseconds: SystemClock.monotonicMilliseconds,
+            rawMilliseconds: SystemClock.rawMilliseconds)
     }
 
     private func serve(_ wakeUp: WakeUp) {
