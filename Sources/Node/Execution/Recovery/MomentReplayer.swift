@@ -230,7 +230,7 @@ private struct SiftedState {
 }
 
 extension StateEntry {
-    fileprivate var lastWrite: Stamp? {
+    public var lastWrite: Stamp? {
         switch self {
         case .plain(let plain): plain.stamp
         case .general(_, let state): state.modified

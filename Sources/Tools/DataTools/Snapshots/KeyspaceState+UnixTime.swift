@@ -1,6 +1,7 @@
 /// Exports a strong keyspace with deadlines in Unix time, from which a step of a clock separates the keyspace's time.
 import A2Base
 import A2CRDT
+import A2Execution
 import A2Keyspace
 import A2Strong
 import A2ToolSupport
@@ -22,49 +23,40 @@ extension KeyspaceState {
     }
 }
 
-/// Shifts deadlines to Unix time. The stamps of expiring keys are shifted too, because a write stamped after its key's
-/// deadline would survive the expiry. The keyspace's version is kept, so that later writes still get higher versions.
+/// Shifts deadlines to Unix time. Stamps stay as they are, because those of strings are their versions.
+///
+/// A stamp can then be later than its key's deadline, and such a write expires only if it precedes the one that set the
+/// deadline. So the deadline of a collection gets the stamp of its last write.
 private struct TimeShift {
     let offset: Int64
-    var expiringCollections: Set<DatabaseKey> = []
+    /// The last write of each collection.
+    var lastWrites: [DatabaseKey: Stamp] = [:]
 
     mutating func note(_ entry: StateEntry) {
-        guard case .general(let place, let state) = entry, place.part == .deadline,
-            state.lifetime.deadline(of: nil) != nil, let collection = DatabaseKey(place).collection
+        guard let place = entry.place, place.isInCollection, let stamp = entry.lastWrite,
+            let collection = DatabaseKey(place).collection
         else { return }
-        expiringCollections.insert(collection)
+        lastWrites[collection] = max(lastWrites[collection] ?? .zero, stamp)
     }
 
     func apply(to entry: StateEntry) -> StateEntry {
         switch entry {
         case .plain(var plain):
-            if plain.deadline != nil || isExpiring(plain.place) { plain.stamp = shifted(plain.stamp) }
             plain.deadline = plain.deadline.map(shifted(deadline:))
             return .plain(plain)
         case .general(let place, let state) where place.part == .deadline:
             guard let deadline = state.lifetime.deadline(of: nil) else { return entry }
-            return .general(
-                place, KeyState(collectionDeadline: shifted(deadline: deadline), stamp: shifted(state.modified)))
+            let stamp = DatabaseKey(place).collection.flatMap { lastWrites[$0] } ?? state.modified
+            return .general(place, KeyState(collectionDeadline: shifted(deadline: deadline), stamp: stamp))
         case .general(let place, let state):
-            guard let value = state.visible(at: .min), state.effectiveDeadline != nil || isExpiring(place) else {
-                return entry
-            }
-            let deadline = state.effectiveDeadline.map(shifted(deadline:))
-            return .general(place, KeyState(settledValue: value, dot: shifted(state.modified), deadline: deadline))
+            guard let value = state.visible(at: .min), let deadline = state.effectiveDeadline else { return entry }
+            return .general(
+                place, KeyState(settledValue: value, dot: state.modified, deadline: shifted(deadline: deadline)))
         case .name: return entry
         }
     }
 
-    private func isExpiring(_ place: CellPlace) -> Bool {
-        !expiringCollections.isEmpty && DatabaseKey(place).collection.map(expiringCollections.contains) == true
-    }
-
     private func shifted(deadline: Int64) -> Int64 {
         max(min(deadline, Lifetime.never - 1 + min(offset, 0)) - offset, 1)
-    }
-
-    private func shifted(_ stamp: Stamp) -> Stamp {
-        let ticks = UInt64(max(offset, 0)) << Stamp.counterBits
-        return Stamp(tick: stamp.tick > ticks ? stamp.tick - ticks : 1, replica: stamp.replica)
     }
 }
