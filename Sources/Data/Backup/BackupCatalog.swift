@@ -123,10 +123,12 @@ public struct BackupCatalog {
         try ObjectDecoder(number, of: backup, in: store).check(progress: progress)
     }
 
-    /// Verifies the backup's objects up to the first shipment that reaches `time`, and writes their files into `copy`,
+    /// Verifies the backup's objects up to the first shipment that reaches `horizon`, and writes their files into `copy`,
     /// if there is one. Returns nil if an object is damaged; the backup then ends before it, and `copy` is unusable.
+    /// The listing ends with the first shipment that reaches `time`.
     public mutating func unpack(
-        _ backup: BackupIndex, untilUnixMilliseconds time: Int64, keys: [KeyPair], into copy: DirectoryCopy?,
+        _ backup: BackupIndex, untilUnixMilliseconds time: Int64, horizonUnixMilliseconds horizon: Int64,
+        keys: [KeyPair], into copy: DirectoryCopy?,
         progress: (_ addedBytes: Int) -> Void
     ) throws -> BackupListing? {
         var listing = BackupListing(lastUnixMilliseconds: backup.fromUnixMilliseconds)
@@ -135,14 +137,15 @@ public struct BackupCatalog {
         do {
             let key = try backup.key(among: keys)
             for number in 0...backup.shipmentCount {
-                if let intact, intact.untilUnixMilliseconds >= time { break }
+                if let intact, intact.untilUnixMilliseconds >= horizon { break }
+                let isListed = intact.map { $0.untilUnixMilliseconds < time } ?? true
                 var replaced: [String: [UInt8]] = [:]
                 let times = try ObjectDecoder(number, of: backup, in: store).read(key: key) { path, offset, bytes in
                     if path.hasSuffix("/checkpoint") {
                         replaced[path] = checkpoints.updateValue(bytes.array, forKey: path)
                     }
                     try copy?.write(bytes, to: path, at: offset)
-                    if number == 0, let copy { listing.fullFileBytes["\(copy.path)/\(path)"] = offset + bytes.count }
+                    if isListed, let copy { listing.fileBytes["\(copy.path)/\(path)"] = offset + bytes.count }
                     progress(bytes.count)
                 }
                 // A time before the new snapshot of a strong keyspace has to be replayed from the former one.
@@ -154,7 +157,8 @@ public struct BackupCatalog {
                 }
                 if number > 0 { intact = (number, times.until) }
                 if number == 1 { listing.firstShipmentUnixMilliseconds = times.listed }
-                listing.lastUnixMilliseconds = times.listed
+                if number == 0 { listing.fullFileBytes = listing.fileBytes }
+                if isListed { listing.lastUnixMilliseconds = times.listed }
             }
         } catch BackupFailure.damaged(let reason) {
             noteDamage(reason, in: backup.id, intact: intact)

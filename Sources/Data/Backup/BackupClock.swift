@@ -69,12 +69,17 @@ public struct BackupClock {
     }
 }
 
-/// When the files of an unpacked backup were listed.
+/// The files of an unpacked backup up to the shipment that reaches the time to restore, and when they were listed.
 public struct BackupListing {
     var lastUnixMilliseconds: Int64
     var firstShipmentUnixMilliseconds = Int64.max
-    /// The length that each file had in the full backup, by its path in the copy.
+    /// The length of each file, by its path in the copy.
+    var fileBytes: [String: Int] = [:]
+    /// The lengths in the full backup.
     var fullFileBytes: [String: Int] = [:]
+
+    /// False for a batch of a later shipment, which was written after the time to restore whatever its date is.
+    public func contains(_ path: String, at offset: Int) -> Bool { offset < fileBytes[path] ?? 0 }
 
     /// Whether the batch at this place is dated later than it can have been written, because the full backup has it. The
     /// clocks were then set back before that backup began.

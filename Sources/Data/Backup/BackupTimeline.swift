@@ -29,14 +29,16 @@ public struct RestorePoint {
     /// The shipments are needed up to this time.
     public var horizonUnixMilliseconds: Int64 { unixMilliseconds + (lacks.isEmpty ? 0 : Self.lateWritesMilliseconds) }
 
-    /// The most that the clocks have differed or jumped in the part of the logs that is searched for the restore time.
-    public var uncertaintyMilliseconds: Int64 {
-        sources.flatMap { source in
+    /// The scopes of the part of the logs that is searched for the restore time.
+    public var searchedScopes: [BackupScope] {
+        sources.filter { $0.untilUnixMilliseconds >= unixMilliseconds }.flatMap { source in
             let first = source.scopes.lastIndex { $0.afterUnixMilliseconds < unixMilliseconds } ?? 0
-            return source.scopes[first...].prefix { $0.afterUnixMilliseconds < horizonUnixMilliseconds }
-                .filter { _ in source.untilUnixMilliseconds >= unixMilliseconds }.map(\.scope.uncertaintyMilliseconds)
-        }.max() ?? 0
+            return source.scopes[first...].prefix { $0.afterUnixMilliseconds < horizonUnixMilliseconds }.map(\.scope)
+        }
     }
+
+    /// The most that the clocks have differed or jumped in that part.
+    public var uncertaintyMilliseconds: Int64 { searchedScopes.map(\.uncertaintyMilliseconds).max() ?? 0 }
 }
 
 /// Two data directories have sent backups as the same node at the same time.
@@ -124,7 +126,9 @@ public struct BackupTimeline {
         var covering: [UInt8: (backup: BackupIndex, scope: BackupScope)] = [:]
         for backup in backups { if let scope = backup.scope(at: time) { covering[backup.node] = (backup, scope) } }
         // After the clocks were set back, a time occurs twice. The backups of the two occurrences must not be mixed.
-        if covering.values.contains(where: { isRepetition(at: time, in: $0.backup) }) {
+        // The former backups of the nodes end up to a shipment apart.
+        let margin = 2 * (covering.values.map(\.backup.intervalMilliseconds).max() ?? 0)
+        if covering.values.contains(where: { isRepetition(at: time - margin, in: $0.backup) }) {
             covering = covering.filter { node, _ in
                 backups.last { $0.node == node }.map { $0.untilUnixMilliseconds >= time } == true
             }

@@ -349,6 +349,38 @@ extension SimulatedCluster {
         }
     }
 
+    @Test(
+        "Each time around a step of all clocks restores exactly the earlier writes",
+        arguments: [-20_000, 20_000], [false, true])
+    func timesAroundStep(stepMilliseconds: Int64, losesMember: Bool) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.scheduleBackups()
+            if losesMember { cluster.stop(cluster[3]) }
+            cluster.pass(milliseconds: 25_000)
+            // For some seconds after the step, the backups are still dated by the former time, which is the true one.
+            var times: [Int64] = []
+            for count in 1...16 {
+                if count == 12 { for node in cluster.nodes { node.machine.wallOffsetMilliseconds += stepMilliseconds } }
+                for key in ["s:count", "count"] { cluster.ask(cluster[1], "INCR \(key)") }
+                times.append(cluster.moment())
+                cluster.pass(milliseconds: 300)
+            }
+            cluster.pass(milliseconds: 4000)
+            let store = cluster.store.copy()
+            let periods = cluster.restorablePeriods(in: store)
+            for (index, time) in times.enumerated() where index < 11 || periods.contains(where: { $0 ~= time }) {
+                let target = cluster.addSpareNode(mounting: store)
+                cluster.restore("--until \(time)", on: target)
+                let counts = cluster.ask(target, "MGET s:count count").leaves
+                cluster.expect(
+                    counts.allSatisfy { $0 == "\(index + 1)" }, "write \(index + 1) is restored as \(counts)")
+                cluster.discard(target)
+            }
+            if losesMember { cluster.start(cluster[3]) }
+        }
+    }
+
     @Test("A node that starts with a wrong clock beside one peer waits for a third before it dates a backup")
     func tiedClocks() {
         simulate(three) { cluster in

@@ -176,6 +176,81 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("Strong keys keep their versions in a restored directory, although a clock has been set back")
+    func versionsAfterStepBack() {
+        simulate(Layout(regions: [1], hasKeyspace: true, options: Self.options)) { cluster in
+            cluster.expectedErrors.append("clock")
+            let node = cluster[1]
+            cluster.restart(node) { node.machine.wallOffsetMilliseconds += 3_600_000 }
+            cluster.ask(node, "SET s:early v")
+            node.machine.wallOffsetMilliseconds -= 3_600_000
+            cluster.pass(milliseconds: 3000)
+            let writes = [
+                "SET s:lock a EX 100", "SET s:renewed a EX 10", "EXPIRE s:renewed 100", "SET s:count 1 EX 100",
+                "INCR s:count", "SET s:long a EX 100", "SETRANGE s:long 100000 b", "SADD s:set a", "EXPIRE s:set 100",
+            ]
+            _ = cluster.ask(node, writes.map(\.words))
+            let end = cluster.nowMilliseconds + 100_000
+            cluster.pass(milliseconds: 20_000)
+            _ = cluster.ask(node, ["SADD s:set b", "SETRANGE s:long 200000 c"].map(\.words))
+            func versions(at node: SimulatedNode) -> [ReplyValue?] {
+                ["lock", "renewed", "count", "long"].map { cluster.ask(node, "A2.GET s:\($0)").elements?.last }
+            }
+            let original = versions(at: node)
+            cluster.expect(original.allSatisfy { $0?.integer != nil }, "a key has no version: \(original)")
+            cluster.scheduleBackups()
+            cluster.awaitBackup()
+            let copy = cluster.addSpareNode(mounting: cluster.store.copy())
+            cluster.restore("", on: copy, isIntoRunningNode: false)
+            cluster.expect(versions(at: copy) == original, "the versions are \(versions(at: copy)), not \(original)")
+            _ = cluster.ask(copy, ["SADD s:set c", "INCR s:count"].map(\.words))
+            for (time, count) in [(end - 2000, "5"), (end + 2000, "0")] {
+                cluster.pass(milliseconds: Int(time - cluster.nowMilliseconds))
+                cluster.expect("EXISTS s:lock s:renewed s:count s:long s:set", at: copy.id, gives: count)
+            }
+            cluster.expect("SET s:lock b NX", at: copy.id, gives: "OK")
+            cluster.expect("SADD s:set d", at: copy.id, gives: "1")
+            cluster.pass(milliseconds: 2000)
+            cluster.expect("SCARD s:set", at: copy.id, gives: "1")
+            cluster.expect("GET s:lock", at: copy.id, gives: "b")
+        }
+    }
+
+    @Test("An undo refuses a time that has occurred twice", arguments: [1, 3], ["k", "s:k"])
+    func repeatedTime(nodeCount: Int, key: String) {
+        simulate(Layout(regions: [nodeCount], hasKeyspace: true, options: Self.options)) { cluster in
+            cluster.expectedErrors.append("clock")
+            func write(_ value: String, thenPass milliseconds: Int) {
+                cluster.ask(cluster[1], "SET \(key) \(value)")
+                cluster.pass(milliseconds: milliseconds)
+            }
+            func undo(to time: Int64, _ flags: String = "") -> (isSuccess: Bool, output: String) {
+                cluster.undo("\(time) --key \(key) --overwrite\(flags)")
+            }
+            write("first", thenPass: 2000)
+            let once = cluster[1].machine.unixMilliseconds
+            cluster.pass(milliseconds: 28_000)
+            write("second", thenPass: 6000)
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds -= 20_000 }
+            cluster.pass(milliseconds: 8000)
+            let twice = cluster[1].machine.unixMilliseconds
+            cluster.pass(milliseconds: 20_000)
+            let later = cluster[1].machine.unixMilliseconds
+            cluster.pass(milliseconds: 1000)
+            write("wrong", thenPass: 2000)
+            cluster.restart(cluster[1]) {}
+            let (isSuccess, output) = undo(to: twice)
+            cluster.expect(!isSuccess && output.contains("occurred twice"), "the undo says \(output)")
+            cluster.expect("GET \(key)", at: 1, gives: "wrong")
+            for (time, flags, value) in [(later, "", "second"), (once, "", "first"), (twice, " --force", "first")] {
+                let (isSuccess, output) = undo(to: time, flags)
+                cluster.expect(isSuccess, "the undo fails: \(output)")
+                cluster.expect("GET \(key)", at: 1, gives: value)
+                write("wrong", thenPass: 1000)
+            }
+        }
+    }
+
     @Test("An undo into a cache that is too small says that keys are missing") func evictedKeys() {
         simulate(Layout(regions: [1], options: Self.options + ["maxmemory-policy=allkeys-lru"])) { cluster in
             _ = cluster.ask(cluster[1], (0..<60).map { ["SETRANGE", "k\($0)", "100000", "v"] } + [["FLUSHALL"]])

@@ -85,8 +85,14 @@ struct ClockWatch {
     private var trust = Trust.trusted
     /// The latest clock of any partition at the last heartbeat.
     var latestMomentMilliseconds = Int64.min
+    private var lastUnixMilliseconds = Int64.min
 
     var isRefused: Bool { trust == .refused }
+
+    /// Returns whether the wall clock is earlier than at the last call.
+    mutating func noteWallClock(_ now: Moment) -> Bool {
+        now.unixMilliseconds < exchange(&lastUnixMilliseconds, with: now.unixMilliseconds)
+    }
 
     /// Marks a trusted clock as suspected, and returns true. Does nothing if it is already suspected or refused.
     mutating func suspect() -> Bool {

@@ -22,6 +22,11 @@ extension Replicator {
             position: node.backlog.end, framesApplied: network.counters.framesApplied,
             memberCount: stability.counted.count, settings, now)
         network.notify(.heartbeatDue)
+        // Only the date of a later entry tells an undo that the last seconds of the log occur twice.
+        if clock.noteWallClock(now) {
+            noteNews()
+            enterCuts()
+        }
         guard isCounting else { return }
         raiseFences(now)
         keepBacklogForPeers()

@@ -134,7 +134,7 @@ struct BackupChoice {
         }
         for backup in point.sources {
             let copy = try history.newCopy()
-            guard let listing = try unpack(backup, untilUnixMilliseconds: point.horizonUnixMilliseconds, into: copy)
+            guard let listing = try unpack(backup, for: point, into: copy)
             else {
                 let reason = catalog.damage[backup.id] ?? ""
                 let timeline = catalog.timeline(of: clusterID)
@@ -158,14 +158,17 @@ struct BackupChoice {
     }
 
     /// Calls `BackupCatalog.unpack` with a progress indicator, and returns its result. Nil if the backup is damaged;
-    /// `catalog.damage` says how.
-    mutating func unpack(_ backup: BackupIndex, untilUnixMilliseconds time: Int64, into copy: DirectoryCopy?) throws
+    /// `catalog.damage` says how. Without a `point`, the whole backup is read.
+    mutating func unpack(_ backup: BackupIndex, for point: RestorePoint?, into copy: DirectoryCopy?) throws
         -> BackupListing?
     {
         let progress = Progress(tool, "fetching the backup of \(backup.nodeName)")
         defer { progress.end() }
         var bytes = 0
-        return try catalog.unpack(backup, untilUnixMilliseconds: time, keys: keys, into: copy) {
+        return try catalog.unpack(
+            backup, untilUnixMilliseconds: point?.unixMilliseconds ?? .max,
+            horizonUnixMilliseconds: point?.horizonUnixMilliseconds ?? .max, keys: keys, into: copy
+        ) {
             bytes += $0
             progress.show(String(humanBytes: bytes))
         }

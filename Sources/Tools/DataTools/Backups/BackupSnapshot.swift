@@ -81,27 +81,36 @@ struct BackupSnapshot: SnapshotSource {
         -> [UInt8]?
     {
         for copy in copies {
-            let time = time(of: point, in: copy)
+            let (time, endIndex) = cut(of: point, in: copy)
             let period = copy.periodWithKeys
             let start = period?.lowerBound ?? .min
             if !entry.holdsKeys, start >= time { return nil }
             let inPeriod = min(time, period?.upperBound ?? .max)
-            if start < .max, let state = try copy.state(inBackupAt: max(inPeriod, start + 1)) { return state }
+            if start < .max, let state = try copy.state(inBackupAt: max(inPeriod, start + 1), before: endIndex) {
+                return state
+            }
         }
         return nil
     }
 
-    /// The date that the log of a keyspace gives to `point`. It follows the majority of the clocks, which the time of
-    /// the backups does only after a while. But until a log has recorded a step back, it has the former dates.
-    private static func time(of point: RestorePoint, in copy: KeyspaceHistory) -> Int64 {
+    /// The date that the log of a keyspace gives to `point`, and an entry that is certainly later.
+    ///
+    /// The log follows a step of the clocks at once, and the time of the backups only after a while, in which they
+    /// record the step as the lead of the clocks.
+    private static func cut(of point: RestorePoint, in copy: KeyspaceHistory) -> (time: Int64, endIndex: Int) {
         let time = point.unixMilliseconds
+        let laterLeads = point.searchedScopes.map(\.clockLeadMilliseconds).filter { abs($0) > steeredMillisecondsMax }
+        let pending = copy.clockSteps.last { step in
+            abs(step.fromUnixMilliseconds - time) < BackupClock.probationMilliseconds.alone
+                && laterLeads.contains { abs($0 - step.milliseconds) < steeredMillisecondsMax }
+        }
+        if let step = pending {
+            return time <= step.fromUnixMilliseconds ? (time, step.index) : (time + step.milliseconds, .max)
+        }
         let leads = point.sources.compactMap { $0.scope(at: time)?.clockLeadMilliseconds }.sorted()
         let lead = leads.dropFirst(leads.count / 2).first ?? 0
-        if lead >= -steeredMillisecondsMax { return time + lead }
-        guard let step = copy.lastStepBack,
-            (0...BackupClock.probationMilliseconds.alone).contains(time - step.fromUnixMilliseconds)
-        else { return time }
-        return max(time + lead, step.toUnixMilliseconds + 1)
+        // A log that has not recorded a step back still has the former dates.
+        return (lead < -steeredMillisecondsMax ? time : time + lead, .max)
     }
 
     /// The partition's CRDT keys with new stamps, plus its strong keys. Strong keys keep their stamps, because a key's

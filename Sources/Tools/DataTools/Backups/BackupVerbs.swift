@@ -37,7 +37,7 @@ public enum BackupVerbs {
         let keyCount = try count(BackupSnapshot(&choice, tool), savingTo: nil)
         for backup in choice.catalog.timeline(of: choice.clusterID).backups
         where tool.has("all") && choice.catalog.damage[backup.id] == nil {
-            if try choice.unpack(backup, untilUnixMilliseconds: .max, into: nil) == nil {
+            if try choice.unpack(backup, for: nil, into: nil) == nil {
                 tool.warn(choice.catalog.damage[backup.id] ?? "")
             }
         }

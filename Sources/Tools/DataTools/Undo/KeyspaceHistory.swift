@@ -180,23 +180,38 @@ struct KeyspaceHistory {
         }
     }
 
-    /// The dates of the last entry that records a step back of the clocks, by the clocks before and after that step.
-    var lastStepBack: (fromUnixMilliseconds: Int64, toUnixMilliseconds: Int64)? {
-        var formerOffset: Int64?
-        var last: (fromUnixMilliseconds: Int64, toUnixMilliseconds: Int64)?
-        forEachDate { _, date, offset in
-            let step = offset - (exchange(&formerOffset, with: offset) ?? offset)
-            if step > 0 { last = (date + step, date) }
-        }
-        return last
+    /// An entry that changes the offset to Unix time, as the first one after a step of the clocks does.
+    struct ClockStep {
+        let index: Int
+        /// The date of the entry by the clocks before the step.
+        let fromUnixMilliseconds: Int64
+        let milliseconds: Int64
     }
 
-    /// As `state(at:)`, but up to the last entry before the time: see `ClusterHistory.BackupCut`. That entry may have no
-    /// frame, like the one after a step of the clocks.
-    func state(inBackupAt time: Int64) throws -> [UInt8]? {
+    var clockSteps: [ClockStep] {
+        var formerOffset: Int64?
+        var steps: [ClockStep] = []
+        forEachDate { index, date, offset in
+            let step = (exchange(&formerOffset, with: offset) ?? offset) - offset
+            if step != 0 {
+                steps.append(ClockStep(index: index, fromUnixMilliseconds: date - step, milliseconds: step))
+            }
+        }
+        return steps
+    }
+
+    func hasRepeated(_ time: Int64) -> Bool {
+        var repetition = Repetition(ofUnixMilliseconds: time)
+        forEachDate { _, date, _ in repetition.note(unixMilliseconds: date) }
+        return repetition.isFound
+    }
+
+    /// As `state(at:)`, but up to the last entry before the time and before `endIndex`: see `ClusterHistory.BackupCut`.
+    /// That entry may have no frame, like the one after a step of the clocks.
+    func state(inBackupAt time: Int64, before endIndex: Int = .max) throws -> [UInt8]? {
         let history = starting(before: time)
         var lastIndex: Int?
-        history.forEachDate { index, date, _ in if date < time { lastIndex = index } }
+        history.forEachDate { index, date, _ in if date < time, index < endIndex { lastIndex = index } }
         return try history.state(at: UndoMoment(end: PastEnd(unixMilliseconds: time)), through: lastIndex) { _ in }
     }
 
@@ -224,7 +239,7 @@ struct KeyspaceHistory {
         guard isReachable else { return nil }
         var offset = state.offsetMilliseconds
         // Takes the clock's offset from the entries, because the entry after a step of the clock may have no frame.
-        forEachDate { _, date, later in if date < time { offset = later } }
+        forEachDate { index, date, later in if date < time, index <= lastIndex ?? .max { offset = later } }
         return try state.exportInUnixTime(offset: offset)
     }
 }
@@ -240,6 +255,8 @@ extension KeySelection {
 /// The strong keys at a moment, and the writes to them since.
 struct PastStrongKeys {
     private(set) var keys = StrongKeys()
+    /// A log that was cut by the time has passed that time more than once.
+    private(set) var isTimeRepeated = false
     /// The keyspaces whose history reaches back to the moment.
     private var keyspaces: [(definition: KeyspaceDefinition, later: LaterWrites)] = []
 
@@ -272,6 +289,7 @@ struct PastStrongKeys {
                 }
             }
             replayed.insert(history.id)
+            if moment.strongFrames[history.id] == nil, history.hasRepeated(time) { isTimeRepeated = true }
             if let state { try keys.add(keyspace: state) }
             keyspaces.append((history.definition, later))
         }

@@ -25,12 +25,14 @@ extension LogArchive {
     func lastBatch(before cut: ClusterHistory.BackupCut) throws -> (end: UInt64, clockLeadMilliseconds: Int64)? {
         var last: (end: UInt64, clockLeadMilliseconds: Int64)?
         for index in segments.indices.reversed() where last == nil {
+            let path = segments[index].path
             try forEachBatch(inSegmentAt: index) { batch in
+                guard cut.listing.contains(path, at: batch.fileOffset) else { return }
                 let lead = cut.clock.leadMilliseconds(showing: batch.unixMilliseconds)
                 let time = batch.unixMilliseconds &- lead
                 if time < cut.unixMilliseconds
                     || cut.isAfterSnapshots
-                        && cut.listing.isPostdated(time, in: segments[index].path, at: batch.fileOffset)
+                        && cut.listing.isPostdated(time, in: path, at: batch.fileOffset)
                 {
                     last = (batch.end, lead)
                 }

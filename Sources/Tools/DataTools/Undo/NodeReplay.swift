@@ -28,6 +28,8 @@ final class NodeReplay {
     /// The log up to this position is replayed whatever its timestamps say.
     private let floorPosition: UInt64
     private var share: Share?
+    /// Whether the log has passed the time more than once. Known once it has been read.
+    private(set) var isTimeRepeated = false
     /// The log sorted by share in a temporary file. Nil if there is one share, or no room for the file; each share then
     /// reads the whole log.
     private lazy var spool = partitionsPerShare < keys.partitions.count ? try? makeSpool() : nil
@@ -81,7 +83,10 @@ final class NodeReplay {
     private func readLog(
         _ progress: Progress, _ body: (_ kind: Int, ByteView, _ unixMilliseconds: Int64) throws -> Void
     ) throws {
+        var repetition = Repetition(ofUnixMilliseconds: end.unixMilliseconds)
+        defer { isTimeRepeated = repetition.isFound && keys.partitions.contains { end.frames[$0] == nil } }
         try source.archive.forEachBatch(from: start.walk.lowerBound) { batch in
+            repetition.note(unixMilliseconds: batch.unixMilliseconds)
             // Batches up to `floorPosition` are dated so that they are always replayed. In a backup, all later ones are
             // dated as after the time to restore, even if the clock was set back.
             let time =

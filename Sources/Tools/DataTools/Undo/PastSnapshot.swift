@@ -54,6 +54,8 @@ final class PastSnapshot: SnapshotSource {
     private(set) var absent = PartitionSet()
     private let replays: [NodeReplay]
 
+    /// Whether the moment is ambiguous, because a clock was set back. Call after reading all partitions.
+    var isTimeRepeated: Bool { strong.isTimeRepeated || replays.contains(where: \.isTimeRepeated) }
     var archive: LogArchive { replays[0].source.archive }
     var name: String { "\(archive.path) before \(TimeText.utc(moment.end.unixMilliseconds))" }
 

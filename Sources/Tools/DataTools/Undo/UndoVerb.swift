@@ -175,6 +175,10 @@ public enum UndoVerb {
             doubt =
                 "writes of \(nodes) around that time arrived by state transfer, merged with later ones: keys may be missing or older. "
                 + "Use the directory of \(nodes), or a2 undo with that node"
+        } else if past.isTimeRepeated {
+            doubt =
+                "a clock was set back, so that time has occurred twice, and the keys would be those of its first occurrence. "
+                + "Choose an earlier or later time, name the write of one key by its stamp"
         } else if identity.leaseUnixMilliseconds < past.moment.end.unixMilliseconds,
             KeptReplication(identity.members)?.members.contains(where: { $0.node != identity.owner.node })
                 == true
