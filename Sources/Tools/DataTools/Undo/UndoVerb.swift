@@ -178,7 +178,7 @@ public enum UndoVerb {
         } else if past.isTimeRepeated {
             doubt =
                 "a clock was set back, so that time has occurred twice, and the keys would be those of its first occurrence. "
-                + "Choose an earlier or later time, name the write of one key by its stamp"
+                + "Choose an earlier or later time, name the write of one key by its timestamp"
         } else if identity.leaseUnixMilliseconds < past.moment.end.unixMilliseconds,
             KeptReplication(identity.members)?.members.contains(where: { $0.node != identity.owner.node })
                 == true
