@@ -251,6 +251,23 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A clock that was a day ahead for a moment does not prevent a later undo") func undoAfterLeap() {
+        simulate(Layout(hasKeyspace: true, options: Self.options)) { cluster in
+            cluster.expectedErrors.append("this node's clock")
+            cluster[1].machine.wallOffsetMilliseconds += 86_400_000
+            cluster.ask(cluster[2], "SET other 1")
+            cluster.pass(milliseconds: 2000)
+            cluster[1].machine.wallOffsetMilliseconds -= 86_400_000
+            cluster.pass(milliseconds: 5000)
+            cluster.ask(cluster[1], "SET k right")
+            let time = cluster.moment()
+            cluster.ask(cluster[1], "SET k wrong")
+            let (isSuccess, output) = cluster.undo("\(time) --key k* --overwrite")
+            cluster.expect(isSuccess, "the undo fails: \(output)")
+            cluster.expect("GET k", at: 1, gives: "right")
+        }
+    }
+
     @Test("An undo into a cache that is too small says that keys are missing") func evictedKeys() {
         simulate(Layout(regions: [1], options: Self.options + ["maxmemory-policy=allkeys-lru"])) { cluster in
             _ = cluster.ask(cluster[1], (0..<60).map { ["SETRANGE", "k\($0)", "100000", "v"] } + [["FLUSHALL"]])

@@ -1,5 +1,6 @@
 /// The history of a strong keyspace in a data directory: its oldest snapshot, and the committed frames after that.
 
+import A2Backup
 import A2Base
 import A2CRDT
 import A2Commands
@@ -200,10 +201,13 @@ struct KeyspaceHistory {
         return steps
     }
 
-    func hasRepeated(_ time: Int64) -> Bool {
-        var repetition = Repetition(ofUnixMilliseconds: time)
-        forEachDate { _, date, _ in repetition.note(unixMilliseconds: date) }
-        return repetition.isFound
+    /// Whether the entry with `firstIndex`, or a later one, is dated well before this time.
+    func returns(before time: Int64, from firstIndex: Int) -> Bool {
+        var isFound = false
+        forEachDate { index, date, _ in
+            if index >= firstIndex, date < time - BackupClock.precisionMilliseconds { isFound = true }
+        }
+        return isFound
     }
 
     /// As `state(at:)`, but up to the last entry before the time and before `endIndex`: see `ClusterHistory.BackupCut`.
@@ -255,7 +259,7 @@ extension KeySelection {
 /// The strong keys at a moment, and the writes to them since.
 struct PastStrongKeys {
     private(set) var keys = StrongKeys()
-    /// A log that was cut by the time has passed that time more than once.
+    /// See `NodeReplay.isTimeRepeated`.
     private(set) var isTimeRepeated = false
     /// The keyspaces whose history reaches back to the moment.
     private var keyspaces: [(definition: KeyspaceDefinition, later: LaterWrites)] = []
@@ -271,8 +275,10 @@ struct PastStrongKeys {
         let time = moment.end.unixMilliseconds
         for history in histories where selection.overlaps(history.definition) && !replayed.contains(history.id) {
             var later = LaterWrites()
+            var firstLeftOut: Int?
             var state = try history.starting(before: time).state(at: moment) {
                 later.note($0.header.stamp, $0.records, of: selection)
+                firstLeftOut = firstLeftOut ?? $0.index
             }
             guard state != nil else { continue }
             if let period = history.periodWithKeys {
@@ -289,7 +295,11 @@ struct PastStrongKeys {
                 }
             }
             replayed.insert(history.id)
-            if moment.strongFrames[history.id] == nil, history.hasRepeated(time) { isTimeRepeated = true }
+            if moment.strongFrames[history.id] == nil, let firstLeftOut,
+                history.returns(before: time, from: firstLeftOut)
+            {
+                isTimeRepeated = true
+            }
             if let state { try keys.add(keyspace: state) }
             keyspaces.append((history.definition, later))
         }

@@ -28,7 +28,7 @@ final class NodeReplay {
     /// The log up to this position is replayed whatever its timestamps say.
     private let floorPosition: UInt64
     private var share: Share?
-    /// Whether the log has passed the time more than once. Known once it has been read.
+    /// Whether the shares so far lack a write that precedes a later occurrence of the time, after a clock was set back.
     private(set) var isTimeRepeated = false
     /// The log sorted by share in a temporary file. Nil if there is one share, or no room for the file; each share then
     /// reads the whole log.
@@ -83,10 +83,7 @@ final class NodeReplay {
     private func readLog(
         _ progress: Progress, _ body: (_ kind: Int, ByteView, _ unixMilliseconds: Int64) throws -> Void
     ) throws {
-        var repetition = Repetition(ofUnixMilliseconds: end.unixMilliseconds)
-        defer { isTimeRepeated = repetition.isFound && keys.partitions.contains { end.frames[$0] == nil } }
         try source.archive.forEachBatch(from: start.walk.lowerBound) { batch in
-            repetition.note(unixMilliseconds: batch.unixMilliseconds)
             // Batches up to `floorPosition` are dated so that they are always replayed. In a backup, all later ones are
             // dated as after the time to restore, even if the clock was set back.
             let time =
@@ -114,10 +111,13 @@ final class NodeReplay {
             try node.load(range, nowMilliseconds: end.unixMilliseconds, progress), node.partitions, range: range,
             end: end)
         var later = Array(repeating: LaterWrites(), count: Slots.partitionCount)
+        var isCutByTime = false
         func take(_ kind: Int, _ content: ByteView, _ time: Int64) throws {
             try replayer.replay(LogEntryContent(checking: kind, content), loggedAt: time) {
                 later[$0.partition].note($0.stamp, $1, of: keys)
+                if end.frames[$0.partition] == nil { isCutByTime = true }
             }
+            if isCutByTime, time < end.unixMilliseconds - BackupClock.precisionMilliseconds { isTimeRepeated = true }
         }
         do {
             if let spool {

@@ -1,6 +1,5 @@
 /// The point that `a2 undo` or `--until` names: a time, a flush in the log, or one write of one key.
 
-import A2Backup
 import A2Base
 import A2Consensus
 import A2Execution
@@ -285,19 +284,5 @@ extension LogArchive {
                 }
             }
         }
-    }
-}
-
-/// Finds out whether the dates of a log fall back below a time that they have reached, as when a clock is set back.
-struct Repetition {
-    private let time: Int64
-    private var isReached = false
-    private(set) var isFound = false
-
-    init(ofUnixMilliseconds time: Int64) { self.time = time }
-
-    mutating func note(unixMilliseconds date: Int64) {
-        if date >= time { isReached = true }
-        if isReached, date < time - BackupClock.precisionMilliseconds { isFound = true }
     }
 }
