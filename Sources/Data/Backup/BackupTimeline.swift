@@ -29,16 +29,41 @@ public struct RestorePoint {
     /// The shipments are needed up to this time.
     public var horizonUnixMilliseconds: Int64 { unixMilliseconds + (lacks.isEmpty ? 0 : Self.lateWritesMilliseconds) }
 
-    /// The scopes of the part of the logs that is searched for the restore time.
-    public var searchedScopes: [BackupScope] {
-        sources.filter { $0.untilUnixMilliseconds >= unixMilliseconds }.flatMap { source in
-            let first = source.scopes.lastIndex { $0.afterUnixMilliseconds < unixMilliseconds } ?? 0
-            return source.scopes[first...].prefix { $0.afterUnixMilliseconds < horizonUnixMilliseconds }.map(\.scope)
-        }
+    /// The most that the clocks have differed or jumped in the part of the logs that is searched for the restore time.
+    public var uncertaintyMilliseconds: Int64 {
+        sources.flatMap { source in searchedScopes(of: source).map { source.scopes[$0].scope.uncertaintyMilliseconds } }
+            .max() ?? 0
     }
 
-    /// The most that the clocks have differed or jumped in that part.
-    public var uncertaintyMilliseconds: Int64 { searchedScopes.map(\.uncertaintyMilliseconds).max() ?? 0 }
+    /// A change of a clock's lead over the time of the backups, at some time of a period.
+    public struct ClockStep {
+        public let formerLeadMilliseconds: Int64
+        public let milliseconds: Int64
+        public let unixMilliseconds: ClosedRange<Int64>
+    }
+
+    /// The steps of the nodes' clocks in the part of the logs that is searched.
+    public var clockSteps: [ClockStep] {
+        sources.flatMap { source in
+            searchedScopes(of: source).map { index in
+                let former = index > 0 ? source.scopes[index - 1].scope.clockLeadMilliseconds : 0
+                let (start, scope) = source.scopes[index]
+                let end =
+                    source.scopes.dropFirst(index + 1).first?.afterUnixMilliseconds ?? source.untilUnixMilliseconds
+                return ClockStep(
+                    formerLeadMilliseconds: former, milliseconds: scope.clockLeadMilliseconds - former,
+                    unixMilliseconds: start...max(start, end))
+            }
+        }.filter { $0.milliseconds != 0 }
+    }
+
+    private func searchedScopes(of source: BackupIndex) -> [Int] {
+        guard source.untilUnixMilliseconds >= unixMilliseconds else { return [] }
+        let first = source.scopes.lastIndex { $0.afterUnixMilliseconds < unixMilliseconds } ?? 0
+        return source.scopes.indices[first...].prefix {
+            source.scopes[$0].afterUnixMilliseconds < horizonUnixMilliseconds
+        }.map(\.self)
+    }
 }
 
 /// Two data directories have sent backups as the same node at the same time.
@@ -126,11 +151,15 @@ public struct BackupTimeline {
         var covering: [UInt8: (backup: BackupIndex, scope: BackupScope)] = [:]
         for backup in backups { if let scope = backup.scope(at: time) { covering[backup.node] = (backup, scope) } }
         // After the clocks were set back, a time occurs twice. The backups of the two occurrences must not be mixed.
-        // The former backups of the nodes end up to a shipment apart.
-        let margin = 2 * (covering.values.map(\.backup.intervalMilliseconds).max() ?? 0)
-        if covering.values.contains(where: { isRepetition(at: time - margin, in: $0.backup) }) {
-            covering = covering.filter { node, _ in
-                backups.last { $0.node == node }.map { $0.untilUnixMilliseconds >= time } == true
+        let setBack = covering.values.map(\.backup).filter(followsStepBack)
+        covering = covering.filter { node, _ in
+            guard let newest = backups.last(where: { $0.node == node }), newest.untilUnixMilliseconds < time else {
+                return true
+            }
+            // The nodes begin their new backups within a shipment, and their former ones end as far apart.
+            return !setBack.contains {
+                isRepetition(at: time, in: $0)
+                    || abs($0.fromUnixMilliseconds - newest.fromUnixMilliseconds) <= 2 * $0.intervalMilliseconds
             }
         }
         // Any node's word that a member has left counts, because an expelled node that is cut off does not know of it.
@@ -168,6 +197,12 @@ public struct BackupTimeline {
     /// Whether an earlier backup of the same node had already reached this time.
     private func isRepetition(at time: Int64, in backup: BackupIndex) -> Bool {
         backups.contains { $0.node == backup.node && $0.sequence < backup.sequence && $0.untilUnixMilliseconds >= time }
+    }
+
+    /// Whether the clocks were set back before this backup began. Otherwise its predecessor ends at its first shipment.
+    private func followsStepBack(_ backup: BackupIndex) -> Bool {
+        isRepetition(
+            at: (backup.milestones.first?.untilUnixMilliseconds ?? backup.fromUnixMilliseconds) + 1000, in: backup)
     }
 
     private func isLongWithoutBackup(_ node: UInt8, at time: Int64) -> Bool {

@@ -125,6 +125,48 @@ private let three = Layout(options: ["backup-log-seconds=1"])
         }
     }
 
+    @Test("A second step of the same size, of the only clock or of one of three, moves no cut", arguments: [1, 3])
+    func secondStep(nodeCount: Int) {
+        simulate(Layout(regions: [nodeCount], hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.scheduleBackups()
+            cluster.ask(cluster[1], "SET s:count 0")
+            cluster.pass(milliseconds: 15_000)
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds -= 10_000 }
+            cluster.pass(milliseconds: 35_000)
+            var times: [Int64] = []
+            for count in 1...8 {
+                if count == 4 { cluster[nodeCount].machine.wallOffsetMilliseconds -= 10_000 }
+                cluster.pass(milliseconds: 1000)
+                cluster.ask(cluster[1], "INCR s:count")
+                // The backups have followed the first step only if several clocks have made it.
+                times.append(cluster.moment() - (nodeCount > 1 ? 10_000 : 0))
+                cluster.pass(milliseconds: 500)
+            }
+            cluster.pass(milliseconds: 9000)
+            for (index, time) in times.enumerated() {
+                cluster.expectRestore("--until \(time)", "GET s:count", gives: "\(index + 1)")
+            }
+        }
+    }
+
+    @Test("The times before a step back stay restorable around a full backup") func fullBackupBeforeStep() {
+        simulate(Layout()) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.scheduleBackups()
+            cluster.pass(milliseconds: 15_000)
+            cluster.ask(cluster[1], "SET k v")
+            let time = cluster.moment()
+            cluster.expectBackupTool("run --node \(cluster[1].machine.host):6379", saying: "complete")
+            cluster.pass(milliseconds: 22_000)
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds -= 3_600_000 }
+            cluster.pass(milliseconds: 15_000)
+            for later: Int64 in [0, 1000, 4000] {
+                cluster.expectRestore("--until \(time + later)", "GET k", gives: "v")
+            }
+        }
+    }
+
     @Test("A node that starts with a wrong clock beside one peer waits for a third before it dates a backup")
     func tiedClocks() {
         simulate(three) { cluster in

@@ -32,16 +32,16 @@ import Testing
     @Test("After the clocks were set back, the former backups are the latest until the new ones have a time in common")
     func setBack() {
         func latest(endOfFirst: Int64) -> Int64? {
-            var new = backups(of: 1, from: 50, until: endOfFirst) + backups(of: 2, 3, from: 56, until: 60)
-            let former = backups(of: 1, 2, 3, from: 0, until: 100)
+            var new = backups(of: 1, from: 50_000, until: endOfFirst) + backups(of: 2, 3, from: 56_000, until: 60_000)
+            let former = backups(of: 1, 2, 3, from: 0, until: 100_000)
             for index in new.indices {
                 new[index].sequence = 1
                 new[index].predecessor = BackupPosition(id: former[index].id, shipmentCount: 0)
             }
             return BackupTimeline(former + new).latest?.unixMilliseconds
         }
-        #expect(latest(endOfFirst: 55) == 100)
-        #expect(latest(endOfFirst: 58) == 58)
+        #expect(latest(endOfFirst: 55_000) == 100_000)
+        #expect(latest(endOfFirst: 58_000) == 58_000)
     }
 
     @Test("Retention keeps the last complete backup, however old it is") func retention() {

@@ -99,18 +99,25 @@ struct BackupSnapshot: SnapshotSource {
     /// record the step as the lead of the clocks.
     private static func cut(of point: RestorePoint, in copy: KeyspaceHistory) -> (time: Int64, endIndex: Int) {
         let time = point.unixMilliseconds
-        let laterLeads = point.searchedScopes.map(\.clockLeadMilliseconds).filter { abs($0) > steeredMillisecondsMax }
-        let pending = copy.clockSteps.last { step in
-            abs(step.fromUnixMilliseconds - time) < BackupClock.probationMilliseconds.alone
-                && laterLeads.contains { abs($0 - step.milliseconds) < steeredMillisecondsMax }
-        }
-        if let step = pending {
-            return time <= step.fromUnixMilliseconds ? (time, step.index) : (time + step.milliseconds, .max)
+        let recorded = copy.clockSteps
+        let margin = steeredMillisecondsMax
+        for step in point.clockSteps.sorted(by: { $0.unixMilliseconds.lowerBound < $1.unixMilliseconds.lowerBound }) {
+            let date = time + step.formerLeadMilliseconds
+            let entry = recorded.last { entry in
+                let stepTime = entry.fromUnixMilliseconds - step.formerLeadMilliseconds
+                return abs(entry.milliseconds - step.milliseconds) < min(margin, abs(step.milliseconds) / 2)
+                    && step.unixMilliseconds.overlaps(stepTime - margin...stepTime + margin)
+            }
+            guard let entry else { continue }
+            return date <= entry.fromUnixMilliseconds ? (date, entry.index) : (date + entry.milliseconds, .max)
         }
         let leads = point.sources.compactMap { $0.scope(at: time)?.clockLeadMilliseconds }.sorted()
         let lead = leads.dropFirst(leads.count / 2).first ?? 0
         // A log that has not recorded a step back still has the former dates.
-        return (lead < -steeredMillisecondsMax ? time : time + lead, .max)
+        let isRecorded = recorded.contains {
+            $0.milliseconds < 0 && $0.fromUnixMilliseconds > time + lead - BackupClock.probationMilliseconds.alone
+        }
+        return (lead >= -margin || isRecorded ? time + lead : time, .max)
     }
 
     /// The partition's CRDT keys with new stamps, plus its strong keys. Strong keys keep their stamps, because a key's
