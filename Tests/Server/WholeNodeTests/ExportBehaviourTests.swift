@@ -251,6 +251,23 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("An undo finds the write of a strong key by its timestamp, although its time has occurred twice")
+    func stampInRepeatedTime() {
+        simulate(Layout(regions: [1], hasKeyspace: true, options: Self.options)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.pass(milliseconds: 30_000)
+            for key in ["s:k", "{s:k}neighbour"] { cluster.ask(cluster[1], "SET \(key) right") }
+            cluster.pass(milliseconds: 2000)
+            cluster[1].machine.wallOffsetMilliseconds -= 20_000
+            cluster.pass(milliseconds: 5000)
+            let version = cluster.ask(cluster[1], "A2.SET s:k wrong").integer ?? 0
+            let stamp = Stamp(tick: UInt64(version), replica: Replica(node: 1))
+            let (isSuccess, output) = cluster.undo("\(stamp) --key s:k --overwrite")
+            cluster.expect(isSuccess, "the undo fails: \(output)")
+            cluster.expect("GET s:k", at: 1, gives: "right")
+        }
+    }
+
     @Test("A clock that was a day ahead for a moment does not prevent a later undo") func undoAfterLeap() {
         simulate(Layout(hasKeyspace: true, options: Self.options)) { cluster in
             cluster.expectedErrors.append("this node's clock")

@@ -278,7 +278,7 @@ struct PastStrongKeys {
             var firstLeftOut: Int?
             var state = try history.starting(before: time).state(at: moment) {
                 later.note($0.header.stamp, $0.records, of: selection)
-                firstLeftOut = firstLeftOut ?? $0.index
+                if later.concernsSelection { firstLeftOut = firstLeftOut ?? $0.index }
             }
             guard state != nil else { continue }
             if let period = history.periodWithKeys {

@@ -115,7 +115,7 @@ final class NodeReplay {
         func take(_ kind: Int, _ content: ByteView, _ time: Int64) throws {
             try replayer.replay(LogEntryContent(checking: kind, content), loggedAt: time) {
                 later[$0.partition].note($0.stamp, $1, of: keys)
-                if end.frames[$0.partition] == nil { isCutByTime = true }
+                if end.frames[$0.partition] == nil, later[$0.partition].concernsSelection { isCutByTime = true }
             }
             if isCutByTime, time < end.unixMilliseconds - BackupClock.precisionMilliseconds { isTimeRepeated = true }
         }

@@ -188,6 +188,8 @@ struct LaterWrites {
 
     private var databases = Array(repeating: Database(), count: Limits.storedDatabases)
     private let seed = HashSeed.secret(from: Entropy.seed)
+    /// Whether a write has concerned one of the selected keys.
+    private(set) var concernsSelection = false
 
     func renewal(of key: VisibleKey) -> Stamp? {
         databases[key.database].renewals.isEmpty ? nil : databases[key.database].renewals[keyHash(key.name, seed: seed)]
@@ -196,11 +198,15 @@ struct LaterWrites {
     mutating func note(_ stamp: Stamp, _ records: ByteView, of keys: KeySelection) {
         KeyTouch.forEach(in: records) { touch in
             switch touch {
-            case .flush(let database): databases[database] = Database(flush: stamp)
+            case .flush(let database):
+                if keys.databases.contains(database) { concernsSelection = true }
+                databases[database] = Database(flush: stamp)
             case .removal(let place) where keys.contains(place.key, database: place.database):
+                concernsSelection = true
                 if databases[place.database].flush != nil { return }
                 databases[place.database].removals[keyHash(place.key, seed: seed)].lower(to: stamp)
             case .change(let place) where keys.contains(place.key, database: place.database):
+                concernsSelection = true
                 let hash = keyHash(place.key, seed: seed)
                 guard let lost = databases[place.database].flush ?? databases[place.database].removals[hash] else {
                     return
