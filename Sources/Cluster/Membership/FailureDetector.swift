@@ -40,7 +40,14 @@ public enum PeerCondition: UInt8, Sendable, CaseIterable {
 }
 
 /// Why a node declares itself stalled, so that its peers take over its work.
-public enum StallCause: Sendable { case stuckDisk, packetLoss }
+public enum StallCause: Sendable {
+    case stuckDisk
+    /// The disk works again, or no peer's disk does, and the `Probation` has not ended.
+    case recentlyStuckDisk
+    case packetLoss
+
+    public var isOfDisk: Bool { self != .packetLoss }
+}
 
 public enum DetectorEvent: Equatable, Sendable {
     /// Ask the helper whether it hears `about`.
@@ -246,8 +253,14 @@ public struct FailureDetector: Sendable {
             peers[index].progress.probation.extend(present)
         }
         // A node whose log is full stops reading its links, and so no longer hears the peers that work.
-        if disk.isStuck, workingCount > 0 || stall == .stuckDisk && heard.isEmpty { disk.probation.extend(present) }
-        stall = disk.probation.isActive(present) ? .stuckDisk : lossProbation.isActive(present) ? .packetLoss : nil
+        if disk.isStuck, workingCount > 0 || stall == .stuckDisk && heard.isEmpty {
+            disk.probation.extend(present)
+            stall = .stuckDisk
+        } else if disk.probation.isActive(present) {
+            stall = .recentlyStuckDisk
+        } else {
+            stall = lossProbation.isActive(present) ? .packetLoss : nil
+        }
     }
 
     /// A pause of this process does not count as silence of its peers.

@@ -146,6 +146,35 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("While the disks stall in turn, a node whose disk works is ready, and Sentinel clients are sent to it")
+    func disksStallInTurn() {
+        simulate(Layout(fsync: "everysec", options: ["sentinel-port=26379"])) { cluster in
+            for turn in 0..<9 {
+                let node = cluster[turn % 3 + 1]
+                let others = (1...3).filter { $0 != node.id }
+                let stall = cluster.concurrently { cluster.inject(.stalledDisk, node: node.id, milliseconds: 4500) }
+                cluster.pass(milliseconds: 3800)
+                cluster.expect(!cluster.isReady(node.id), "the node whose disk is stuck is ready")
+                cluster.expect(others.contains(where: cluster.isReady), "no node is ready in turn \(turn)")
+                stall()
+                cluster.expect(forMilliseconds: 1000, "no node is ready") { (1...3).contains(where: cluster.isReady) }
+                let sentinel = SimulatedClient(Endpoint(host: node.machine.host, port: 26379), trace: nil)
+                let named = sentinel.call("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster").leaves.first
+                cluster.expect(
+                    cluster.nodes.contains { $0.machine.host == named && cluster.isReady($0.id) },
+                    "the Sentinel port names \(named ?? "no node")")
+            }
+        }
+    }
+
+    @Test("A node is ready while each has a half failure in turn", arguments: Fault.halfFailures)
+    func halfFailuresInTurn(fault: Fault) {
+        let scenario = Scenario(
+            layout: Layout(fsync: "everysec"), clients: [.readiness], faults: [[Incident(fault, at: .eachInTurn)]],
+            thinkMilliseconds: 300)
+        for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
+    }
+
     @Test("Of two nodes, the one with the right clock stays ready") func twoClocks() {
         let scenario = Scenario(
             layout: Layout(regions: [1, 1]), clients: [.readiness],

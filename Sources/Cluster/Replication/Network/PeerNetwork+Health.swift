@@ -78,7 +78,9 @@ extension PeerNetwork {
         notify(.statusChanged)
         directLinks.notePolicyChange()
         switch detector.stall {
-        case nil where former == .stuckDisk: log(.notice, "this node's disk works again")
+        case .recentlyStuckDisk: break
+        case .stuckDisk where former == .recentlyStuckDisk: break
+        case nil where former?.isOfDisk == true: log(.notice, "this node's disk works again")
         case nil: log(.notice, "this node's links work again")
         case .stuckDisk:
             probe("a node with a stuck disk leaves its work to its peers")

@@ -177,7 +177,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     private func isAwaited(_ member: MemberEntry, _ now: Moment) -> Bool {
         let peer = member.replica
         let impairment = network.fitness(of: peer)?.own.impairment ?? .none
-        if network.detector.isStuck(peer, now), impairment != .losesPackets { return false }
+        if network.detector.isStuck(peer, now), impairment != .unsteady { return false }
         let isExpected = now.monotonicMilliseconds < dialsExpectedMilliseconds
         guard let link = network.downstream(from: peer) else {
             let isReconnecting = (network.detector.condition(of: peer) ?? .alive) == .alive && network.peer(peer) != nil

@@ -164,6 +164,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         status.reason = reasonWithoutLink(entry)
         status.lag = lag(behind: entry.replica, now)
         guard let peer = network.peer(entry.replica) else { return status }
+        status.isStuck = network.detector.isStuck(entry.replica, now)
         status.fitness = network.fitness(of: entry.replica)
         status.roundTripMilliseconds = peer.roundTripMilliseconds
         status.silentMilliseconds = network.detector.silentMilliseconds(of: entry.replica, now)

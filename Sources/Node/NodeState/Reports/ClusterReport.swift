@@ -21,6 +21,8 @@ public struct ClusterReport: Sendable {
         public var membership = ""
         /// "alive", "stalled", "stopped", "unreachable from here", "suspect" or "dead".
         public var health = ""
+        /// The peer is stalled, and is making no progress at this moment.
+        public var isStuck = false
         public var outgoing = LinkState.down
         public var incoming = LinkState.down
         /// The member through which the outgoing link is tunnelled.
@@ -71,11 +73,16 @@ public struct ClusterReport: Sendable {
         /// Clients are no longer sent to a peer that has been silent for this long.
         public static let silentMillisecondsMax: Int64 = 3000
 
-        /// The peer's client address, while it answers.
+        /// The peer's client address, while it answers. A stalled peer counts only if it knows of its fault and is
+        /// ready all the same, because no other node is better off.
         public var reachableEntrance: Entrance? {
-            isPresent && !isStalled && outgoing == .up && (silentMilliseconds ?? .max) < Self.silentMillisecondsMax
-                ? entrance : nil
+            guard isPresent, outgoing == .up, (silentMilliseconds ?? .max) < Self.silentMillisecondsMax else {
+                return nil
+            }
+            return !isStalled || isUnsteady && entrance?.readyUnixMilliseconds != 0 ? entrance : nil
         }
+
+        var isUnsteady: Bool { fitness?.own.impairment == .unsteady }
 
         public var isStalled: Bool { health == "stalled" }
 

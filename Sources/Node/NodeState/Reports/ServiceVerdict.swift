@@ -1,7 +1,7 @@
 /// Whether a node should have clients. PING, A2.READY, the Sentinel port, systemd and the findings all follow this verdict.
 ///
-/// Some causes always take the node out. A full disk, a wrong clock, packet loss and a lag can strike all nodes together,
-/// so for these it steps back only while it reaches a peer that is better off; see `Fitness`.
+/// Some causes always take the node out. A full disk, a disk that stalls now and then, a wrong clock, packet loss and a
+/// lag can strike all nodes, so for these it steps back only while it reaches a peer that is better off; see `Fitness`.
 import A2Base
 import A2Membership
 import A2Options
@@ -72,7 +72,8 @@ public struct ServiceVerdict: Sendable {
         // pause.
         let hasPaused =
             now >= report.expiryMilliseconds && report.peers.contains { $0.isLinked && $0.health == "alive" }
-        // The report also expires if the peer thread is waiting for the disk.
+        // The failure detector calls a disk stuck only beside a peer that works, and the node then often hears no
+        // report of fitness. The report also expires if the peer thread is waiting for the disk.
         if report.stall == .stuckDisk || hasPaused && node.persistence.withLock({ $0.diskIsSlow }) {
             return Obstacle(.other, "ERR The disk of this node is stuck")
         }
@@ -96,7 +97,7 @@ public struct ServiceVerdict: Sendable {
         if [.behindSinceStart, .behindSinceOutage].contains(report.freshness) || report.isClockFarBehind {
             return .catchingUp
         }
-        return report.stall == .packetLoss ? .losesPackets : .none
+        return report.stall == nil ? .none : .unsteady
     }
 
     /// The largest lag behind a peer. It counts only up to the peer's last message, so silence is not lag. A peer that
@@ -121,7 +122,9 @@ public struct ServiceVerdict: Sendable {
         case .catchingUp where report.isClockFarBehind:
             Obstacle(.behind, "ERR The clock of this node is so far behind that it holds back the writes of its peers")
         case .catchingUp: catchingUp(report)
-        case .losesPackets: Obstacle(.behind, "ERR This node loses packets on the links to its peers")
+        case .unsteady where report.stall?.isOfDisk == true:
+            Obstacle(.other, "ERR The disk of this node was stuck a moment ago")
+        case .unsteady: Obstacle(.behind, "ERR This node loses packets on the links to its peers")
         default:
             Obstacle(
                 .behind, "ERR This node lags behind node \(peer) by \(fitness.lagMilliseconds) ms, which is too much")
@@ -131,7 +134,7 @@ public struct ServiceVerdict: Sendable {
 
 extension ClusterReport.Peer {
     fileprivate var isServing: Bool {
-        isPresent && health != "stopped" && (!isStalled || fitness?.own.impairment == .losesPackets)
+        isPresent && health != "stopped" && (!isStuck || isUnsteady)
             && (silentMilliseconds ?? .max) < Self.silentMillisecondsMax
             && (fitness?.own.impairment ?? .outOfService) < .outOfService
     }

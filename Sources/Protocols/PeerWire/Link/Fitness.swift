@@ -10,7 +10,8 @@ public struct Fitness: Equatable, Sendable {
     /// From the best to the worst.
     public enum Impairment: UInt8, Comparable, Sendable, CaseIterable {
         case none
-        case losesPackets
+        /// The node serves, but it loses packets, or its disk was stuck a moment ago.
+        case unsteady
         /// The node lacks writes from the time of its own crash, pause or full disk, or because its clock is slow.
         case catchingUp
         /// Its disk is full, or its clock is ahead.

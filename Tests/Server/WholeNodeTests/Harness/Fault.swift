@@ -63,6 +63,10 @@ enum Fault: CaseIterable, Sendable {
     static let exclusive: [Fault] = [.blackout, .expel, .liveExpel, .clone, .moveDirectory, .poison] + diskLosses
     /// The faults that may happen during another fault.
     static let transient = allCases.filter { !(orderly + exclusive + [.interruptedLeave, .lose]).contains($0) }
+    /// The faults that leave a node running, but make it a worse choice for clients than its peers.
+    static let halfFailures: [Fault] = [
+        .stalledDisk, .slowDisk, .fullDisk, .noDescriptors, .lossyNode, .undialable, .pause, .memoryPressure,
+    ]
     /// The faults that `strike` may inject when a node reaches a probe in the code.
     static let strikes: [Fault] = [.kill, .powerLoss, .restart, .pause, .isolation]
 
@@ -90,6 +94,8 @@ struct Incident: Sendable, CustomStringConvertible {
         case node(Int)
         /// A node that reaches a probe during the other incidents of the group, at that point. The seed chooses the probe.
         case probe
+        /// Each member in turn, never two at once, and that several times over.
+        case eachInTurn
     }
 
     let fault: Fault
@@ -167,6 +173,16 @@ extension SimulatedCluster {
         case .setting: changeSetting(at: node)
         case .rotation: rotateSecret(at: node)
         case .upgrade: raiseFormatLevel(at: node)
+        }
+    }
+
+    /// Each node has the fault again before a verdict on its last one can have expired.
+    func injectInTurn(_ fault: Fault, milliseconds: Int) {
+        for _ in 0..<3 {
+            for node in members {
+                inject(fault, node: node.id, milliseconds: milliseconds)
+                pass(milliseconds: pick([500, 1500]))
+            }
         }
     }
 

@@ -208,8 +208,7 @@ final class ReadinessWorkload: ClientWorkload {
                 || fault.kind == .slowness && fault.links.contains { $0.ends.contains(node.id) }
         }
         cluster.expect(hasCause, "\(probe.text), although it has had no fault")
-        let sharedCauses = ["MISCONF", "catching up with the writes", "loses packets"]
-        guard let reason = probe.readiness.errorText, sharedCauses.contains(where: reason.contains),
+        guard let reason = probe.readiness.errorText, !isOutOfService(node, because: reason),
             !cluster.members.contains(where: mayBeReady)
         else {
             spells[node.id]?.desertedMilliseconds = nil
@@ -220,6 +219,13 @@ final class ReadinessWorkload: ClientWorkload {
         cluster.expect(
             probe.startMilliseconds < max(deserted, node.returnMilliseconds) + Self.graceMilliseconds + 1000,
             "\(probe.text), although no node has been ready since \(deserted)")
+    }
+
+    /// Whether the node cannot serve whatever its peers do: it is loading, refused or leaving, or its disk hangs now.
+    private func isOutOfService(_ node: SimulatedNode, because reason: String) -> Bool {
+        if reason.contains("catching up with the writes") { return false }
+        return ["LOADING", "READONLY", "TRYAGAIN"].contains(where: reason.hasPrefix) || reason.contains("is leaving")
+            || node.machine.stalledPath != nil
     }
 
     private func mayBeReady(_ node: SimulatedNode) -> Bool {
