@@ -54,6 +54,9 @@ final class HostedKeyspace {
     /// The state's offset to Unix time, and a monotonic time since which it has not changed.
     private var knownOffset: (milliseconds: Int64, sinceSteadyMilliseconds: Int64)?
     private var voterNodes: [UInt8] = []
+    private var fullVoter: UInt8?
+    /// The largest size of the state since it was last reported as `shrunk`.
+    private var peakBytes = 0
     var outputs: [ConsensusInput] = []
 
     private static let tickMilliseconds: Int64 = 100
@@ -134,7 +137,7 @@ final class HostedKeyspace {
         let hasNewOffset = knownOffset?.milliseconds != state.offsetMilliseconds
         if hasNewOffset { knownOffset = (state.offsetMilliseconds, steady) }
         switch order {
-        case .reset, .close: break
+        case .reset, .close: fullVoter = nil
         case .finishLoading: noteReached(state.timeMilliseconds, at: steady)
         case .load: report(.loaded)
         case .apply(let entries, let index):
@@ -144,6 +147,7 @@ final class HostedKeyspace {
             report(.applied(through: index))
         case .allowReads: if owner == nil { role = .follower }
         case .noteVoters(let nodes): voterNodes = nodes
+        case .noteFullVoter(let node): fullVoter = node
         case .serve(let ballot):
             // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next sweep.
             isUpkeepBehind = maintainAsFollower()
@@ -202,7 +206,7 @@ final class HostedKeyspace {
         defer { if isTick { scheduleTick(after: steady) } }
         if let owner {
             owner.readClock(now, peerClocks)
-            runner.fullVoter = runner.node.memory.firstFullPeer(among: voterNodes)
+            runner.fullVoter = fullVoter
             noteReached(owner.timeMilliseconds, at: steady)
         }
         if isIndexing {
@@ -229,8 +233,17 @@ final class HostedKeyspace {
             if isTick, owner.summary != reportedSummary {
                 reportedSummary = owner.summary
                 report(.summary(owner.summary.encoded))
+                reportIfShrunk(toBytes: owner.summary.memoryBytes)
             }
         }
+    }
+
+    /// Each report may cost a snapshot, so the state has to lose an eighth of its size, and a megabyte.
+    private func reportIfShrunk(toBytes bytes: Int) {
+        peakBytes = max(peakBytes, bytes)
+        guard peakBytes - bytes > max(peakBytes / 8, 1 << 20) else { return }
+        peakBytes = bytes
+        report(.shrunk)
     }
 
     /// Idle keyspaces have their ticks at the same times, so that one wake-up serves many.

@@ -43,6 +43,10 @@ public final class KeyspaceState {
     private var loader: StateLoader?
     /// The memory of the request rows and of the index of key names, as last reported to the node's memory budget.
     private var reportedBytes = 0
+    /// This keyspace's part of `MemoryBudget.strongBytes`.
+    private var totalBytes = 0 {
+        didSet { if totalBytes != oldValue { node?.memory.strongBytes.add(totalBytes - oldValue, ordering: .relaxed) } }
+    }
     private var walk: StateExport?
     private var spiller = Spiller()
     /// Whether this keyspace is counted in `MemoryBudget.spillingKeyspaces`.
@@ -70,6 +74,7 @@ public final class KeyspaceState {
         if maySpill { node?.memory.spillingKeyspaces.subtract(1, ordering: .relaxed) }
         node?.memory.withdraw(partition)
         node?.memory.report(changeBytes: -reportedBytes)
+        node?.memory.strongBytes.subtract(totalBytes, ordering: .relaxed)
         partition.deinitialize(count: 1)
         partition.deallocate()
     }
@@ -93,6 +98,7 @@ public final class KeyspaceState {
         let bytes = rows.footprintBytes + partition.pointee.orderedNamesBytes
         node?.memory.report(changeBytes: bytes - exchange(&reportedBytes, with: bytes))
         node?.memory.report(partition)
+        totalBytes = partition.pointee.usedBytes + bytes
     }
 
     /// Spills this keyspace's values while the node is short of memory, and waits for the tier's disk if it must.

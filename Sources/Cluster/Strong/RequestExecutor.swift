@@ -25,8 +25,7 @@ public final class RequestExecutor {
     public var clocks = PeerClocks()
     /// This node's wall clock differs by more than `LogClock.stepMilliseconds` from the time of the keyspace in use.
     var distrustsClock = false
-    /// A voter of the current keyspace whose memory is full; nil if there is none. Writes are refused here, because
-    /// that voter could not refuse a committed entry.
+    /// See `RunnerOrder.noteFullVoter`.
     var fullVoter: UInt8?
     private let client: ScratchClient
     private var body = BodyReader()
@@ -257,7 +256,8 @@ public final class RequestExecutor {
         node.memory.countRefusedWrite()
         guard let fullVoter else { return .outOfMemory }
         return .built(
-            "OOM node \(fullVoter), a voter of this keyspace, is full: delete keys, or raise its memory-limit")
+            "OOM node \(fullVoter), a voter of this keyspace, is full, and too few others have room: delete keys, or "
+                + "raise its memory-limit")
     }
 
     private func perform(

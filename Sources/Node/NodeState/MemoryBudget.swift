@@ -24,6 +24,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
     private let peerLimits = Guarded<[UInt8: Int]>([:])
     private let lowestPeerLimit = Atomic<Int>(.max)
     private let data = Atomic<Int>(0)
+    /// The part of `dataBytes` that is in strong keyspaces.
+    public let strongBytes = Atomic<Int>(0)
     private let peak = Atomic<Int>(0)
     /// Memory of clients: incomplete requests, queued commands and replies.
     public let clientBytes = Atomic<Int>(0)
@@ -195,6 +197,9 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// into this.
     var indexRetryBytes: Int { mergedLimit.load(ordering: .relaxed) - dataBytes }
 
+    /// How much strong keyspaces may still grow once the node takes no more data from its peers.
+    var strongMarginBytes: Int { max(min(indexMarginBytes / 2, 32 << 20), 1 << 20) }
+
     private var indexMarginBytes: Int {
         max(workingLimit.load(ordering: .relaxed) - mergedLimit.load(ordering: .relaxed), 0) / 2
     }
@@ -220,9 +225,10 @@ public struct MemoryBudget: ~Copyable, Sendable {
         }
     }
 
-    public func firstFullPeer(among nodes: [UInt8]) -> UInt8? {
-        guard case let bytes = dataBytes, bytes > lowestPeerLimit.load(ordering: .relaxed) else { return nil }
-        return peerLimits.withLock { limits in nodes.first { bytes > limits[$0, default: .max] } }
+    /// The peers that have no room left, in ascending order.
+    public var fullPeers: [UInt8] {
+        guard case let bytes = dataBytes, bytes > lowestPeerLimit.load(ordering: .relaxed) else { return [] }
+        return peerLimits.withLock { $0.filter { bytes > $0.value }.keys.sorted() }
     }
 
     /// Whether memory is too full to merge the frames of peers. A later state transfer then brings their writes.
@@ -282,12 +288,22 @@ public struct MemoryBudget: ~Copyable, Sendable {
         dataBytes + clientBytes.load(ordering: .relaxed) + trackedBytes.load(ordering: .relaxed)
     }
 
+    /// The ceiling of `MemoryPressure` has a floor that protects the data, so it does not reflect all of the overhead.
+    private var freeBytes: Int {
+        residentLimit.load(ordering: .relaxed) - overhead.load(ordering: .relaxed) - usedBytes
+    }
+
+    private var freeWorkingBytes: Int { min(workingBytes - usedBytes, freeBytes) }
+
+    /// How much data has to go before a grant of `missingBytes` more than now is possible. The present grants do not
+    /// count, because they end soon.
+    public func excessBytes(forMissing missingBytes: Int) -> Int {
+        missingBytes - grantedBytes + max(RequestMemory.bytesMin - freeWorkingBytes, 0)
+    }
+
     private func grantsMax(for purpose: MemoryGrant.Purpose) -> Int {
         let residentBytesMax = residentLimit.load(ordering: .relaxed)
-        // The ceiling of `MemoryPressure` has a floor that protects the data, so it does not reflect all of the
-        // overhead.
-        let freeBytes = residentBytesMax - overhead.load(ordering: .relaxed) - usedBytes
-        let bytes = max(min(workingBytes - usedBytes, freeBytes), RequestMemory.bytesMin)
+        let bytes = max(freeWorkingBytes, RequestMemory.bytesMin)
         guard purpose == .removal else { return bytes }
         let setAsideBytes = max(residentBytesMax - workingLimit.load(ordering: .relaxed), 0) / 2
         let reserveBytes = processLimit.load(ordering: .relaxed) - residentBytesMax

@@ -33,6 +33,26 @@ public enum VotingRight: Equatable, Sendable {
     case renounced
 }
 
+/// How much memory this node and its peers have for strong keys.
+public struct VoterMemory: Equatable, Sendable {
+    public enum Level: Comparable, Sendable {
+        case available
+        /// As an owner, the node would refuse the writes that add data. It still follows other owners.
+        case short
+        /// The node can take no further entry, and is silent to the owners as if it were down.
+        case exhausted
+    }
+
+    public var own = Level.available
+    /// The peers that are about to be `exhausted` if a keyspace grows, in ascending order.
+    public var fullPeers: [UInt8] = []
+
+    public init(own: Level = .available, fullPeers: [UInt8] = []) {
+        self.own = own
+        self.fullPeers = fullPeers
+    }
+}
+
 public enum KeyspaceChange: Equatable, Sendable {
     /// Moves the ownership to the given node and pins it there. With nil, the ownership follows the traffic.
     case owner(UInt8?)
@@ -59,6 +79,7 @@ public enum ConsensusInput: Sendable {
     case send(AddressedMessage)
     /// All members, including this node.
     case members([ClusterMember])
+    case memory(VoterMemory)
     /// Sets this process's right to vote. A different right closes all keyspaces, and opens them again unless it is
     /// `withheld`.
     case votingRight(VotingRight)
@@ -161,6 +182,10 @@ public struct KeyspaceStatus: Equatable, Sendable {
     /// This node is still loading the keyspace after opening it, or is waiting to regain the vote that it had under a
     /// former voter id.
     public var isCatchingUp = false
+    /// This node has no memory for further entries, so it does not count towards a commit.
+    public var lacksMemory = false
+    /// The nodes of the other voters whose memory is full. The keyspace grows only while it can commit without them.
+    public var fullVoters: [UInt8] = []
 
     /// Whether the voters that answer are a commit quorum.
     public var canCommit: Bool {
@@ -170,9 +195,13 @@ public struct KeyspaceStatus: Equatable, Sendable {
     /// The failures that the voters survive when all are up.
     public var tolerance: FailureTolerance { configuration.tolerance }
 
-    /// The further failures that the voters survive, given those that are down now. Nil if too many are down to elect
-    /// an owner.
+    /// The further failures that the voters survive, given those that are down or full now. Nil if too many are
+    /// missing to elect an owner.
     public var remainingTolerance: FailureTolerance? {
-        configuration.tolerance(without: Set(voters.filter { !$0.isResponsive }.map(\.voter.id)))
+        configuration.tolerance(without: Set(missingVoters.map(\.id)))
+    }
+
+    public var missingVoters: [Voter] {
+        voters.filter { !$0.isResponsive || fullVoters.contains($0.voter.node) }.map(\.voter)
     }
 }

@@ -64,8 +64,11 @@ public enum RunnerOrder: Sendable {
     /// The state is now a committed one, and may serve LOCAL and NEAREST reads until the next `reset`.
     case allowReads
     /// The nodes of the current voters, sent before `serve`. The runner needs them because the log's time steps only by
-    /// the clocks of a majority of the voters, and a write needs memory on all of them.
+    /// the clocks of a majority of the voters.
     case noteVoters([UInt8])
+    /// Refuse the writes that add data, because they cannot commit without this voter, whose memory is full. Nil and
+    /// `reset` end that.
+    case noteFullVoter(UInt8?)
     /// All entries have been applied: run requests, and propose the results under this ballot.
     case serve(Ballot)
     /// Run no more requests, drop blocked commands and watches, and answer `stopped` after the last proposal.
@@ -91,6 +94,8 @@ public enum RunnerReport: Sendable {
     case snapshotChunk([UInt8], isLast: Bool)
     /// A LOCAL or NEAREST read waits for `allowReads`.
     case readWaits
+    /// The owner's state has become much smaller.
+    case shrunk
     /// A few bytes, such as the number of keys, that every node then finds in `KeyspaceStatus.summary`.
     case summary([UInt8])
 }

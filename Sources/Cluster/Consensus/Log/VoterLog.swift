@@ -55,6 +55,9 @@ final class VoterLog {
             && context.now - max(unsyncedSinceMilliseconds, context.diskProgressMilliseconds) > 2
                 * context.settings.electionMilliseconds
     }
+    /// Whether this node must neither take nor apply entries. The only voter is exempt, since it refuses the writes
+    /// that add data itself, and the keyspace has no other.
+    var lacksMemory: Bool { context.memory.own == .exhausted && !isOnlyVoter }
     var isVoter: Bool { configuration.contains(id) }
     var isOnlyVoter: Bool { configuration.voters.allSatisfy { $0.id == id } }
     /// No change of voters is in progress.

@@ -227,6 +227,7 @@ public final class ConsensusNode {
             participant.view.add(change, ticket: ticket)
             participant.reviewChanges()
         case .members(let members): if exchange(&context.members, with: members) != members { noteClusterChange() }
+        case .memory(let memory): if exchange(&context.memory, with: memory) != memory { noteClusterChange() }
         case .votingRight(let right): adopt(right)
         case .retire:
             context.isRetiring = true

@@ -1,5 +1,5 @@
 /// Moves the ownership to another voter without an election or a reload: when the node stops, when its disk or
-/// network fails, at the operator's request, to follow the traffic, or to balance the load.
+/// network fails or its memory is full, at the operator's request, to follow the traffic, or to balance the load.
 import A2Base
 
 /// Finds the region that sends most of a keyspace's requests.
@@ -130,7 +130,9 @@ final class HandOver {
 
     func target() -> Voter? {
         let pinned = log.configuration.pinnedOwner
-        if !log.isVoter || context.isRetiring || log.isDiskFull || log.isDiskStalled || context.losesPackets {
+        if !log.isVoter || context.isRetiring || log.isDiskFull || log.isDiskStalled || context.losesPackets
+            || context.isShortOfMemory
+        {
             let voters = successors
             return voters.first { $0.node == pinned } ?? voters.first
         }

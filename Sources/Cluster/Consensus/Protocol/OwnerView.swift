@@ -88,7 +88,8 @@ final class OwnerView {
         }
         let copies = configuration.voters + (latest?.report.learners ?? []).filter(\.isResponsive).map(\.voter)
         var readers = copies.filter {
-            $0.node == context.node ? $0.id == log.id && feed.allowsReads : context.isReachable($0.node)
+            $0.node == context.node
+                ? $0.id == log.id && feed.allowsReads && !log.lacksMemory : context.isReachable($0.node)
         }
         // If no copy can serve reads, route them to this node's own: a read makes a former owner reload its state.
         if readers.isEmpty { readers = copies.filter { $0.id == log.id } }

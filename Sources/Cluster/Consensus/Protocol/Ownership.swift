@@ -27,6 +27,8 @@ final class FollowerProgress {
     var isReadingDisk = false
     var inFlight = Fifo<(end: Int, byteCount: Int)>()
     var inFlightBytes = 0
+    /// The follower is offered the first snapshot that begins at this entry or later, until it answers again.
+    var promisedSnapshotIndex: Int?
 
     init(node: UInt8, next: Int) {
         self.node = node
@@ -103,12 +105,33 @@ final class Ownership {
             follower.matched == log.last.index && follower.sentCommit == log.commit && follower.isReady
                 && !follower.isProbing && !isSilent(follower) && context.isReachable(follower.node)
         }
-        func isSilent(_ follower: FollowerProgress) -> Bool {
-            (follower.heardMilliseconds ?? .min) <= context.now - context.patienceMilliseconds(follower.node)
-        }
         return isDrained && isQuorum(countsSelf: true, isCurrent)
             && followers.allSatisfy { isCurrent($0) || isSilent($0) && !context.isReachable($0.node) }
     }
+
+    private func isSilent(_ follower: FollowerProgress) -> Bool {
+        (follower.heardMilliseconds ?? .min) <= context.now - context.patienceMilliseconds(follower.node)
+    }
+
+    /// The node of a voter whose memory is full, if the responsive voters with room are no quorum; otherwise nil. The
+    /// keyspace must then not grow, so that this voter still takes the deletions that make room.
+    var indispensableFullVoter: UInt8? {
+        let full = context.memory.fullPeers
+        guard !full.isEmpty, !log.configuration.isCommitQuorum({ isResponsive($0) && !full.contains($0.node) }) else {
+            return nil
+        }
+        return log.configuration.voters.first { full.contains($0.node) }?.node
+    }
+
+    /// Call when the state has shrunk. A follower that is silent for lack of memory cannot reach the deletions through
+    /// the log, because the entries before them add data. A new snapshot lets it skip those.
+    func promiseSnapshotToSilentFollowers() {
+        for follower in followers where isSilent(follower) && context.isReachable(follower.node) {
+            follower.promisedSnapshotIndex = log.last.index
+        }
+    }
+
+    var owesSnapshot: Bool { followers.contains { ($0.promisedSnapshotIndex ?? 0) > log.outline.snapshotIndex } }
 
     func suspendHeartbeats() {
         idleSinceMilliseconds = context.now
@@ -196,9 +219,15 @@ final class Ownership {
     }
 
     /// Sends a heartbeat to each follower that is being probed, because continuous rounds postpone the regular
-    /// heartbeat.
+    /// heartbeat. Also repeats the offers of promised snapshots.
     func tick() {
-        for follower in followers where follower.isProbing { send([], to: follower) }
+        for follower in followers {
+            if let index = follower.promisedSnapshotIndex, index <= log.outline.snapshotIndex {
+                probe("a silent follower is offered a smaller snapshot")
+                offerSnapshot(to: follower)
+            }
+            if follower.isProbing { send([], to: follower) }
+        }
     }
 
     private func isQuorum(countsSelf: Bool, _ counts: (FollowerProgress) -> Bool) -> Bool {
@@ -340,6 +369,7 @@ final class Ownership {
         }
         follower.heardMilliseconds = context.now
         follower.isReady = answer.isReady
+        follower.promisedSnapshotIndex = nil
         follower.round = max(follower.round, answer.round)
         let isCurrent = answer.round >= follower.probeRound
         let end = answer.end
@@ -356,13 +386,18 @@ final class Ownership {
     private func rewind(_ follower: FollowerProgress, to index: Int) {
         // Damage can shorten a follower's log.
         follower.matched = min(follower.matched, index)
-        guard index + 1 < log.outline.firstAvailable, let mark = log.outline.snapshot else {
+        guard index + 1 < log.outline.firstAvailable, log.outline.snapshot != nil else {
             startProbing(follower, after: index)
             return send([], to: follower)
         }
         // The follower rejects heartbeats until it has the snapshot, so each rejection repeats the offer.
-        startProbing(follower, after: mark.first.index)
         probe("an owner offers its snapshot")
+        offerSnapshot(to: follower)
+    }
+
+    private func offerSnapshot(to follower: FollowerProgress) {
+        guard let mark = log.outline.snapshot else { return }
+        startProbing(follower, after: mark.first.index)
         log.send(.snapshotOffer(ballot, mark), to: follower.node)
     }
 

@@ -106,6 +106,7 @@ extension Participant {
         case .propose(let proposal): take(proposal)
         case .snapshotChunk(let chunk, let isLast): draft.take(chunk, isLast: isLast)
         case .readWaits: if tenure == nil, !hearsOwner { feed.noteWaitingRead() }
+        case .shrunk: tenure?.ownership.promiseSnapshotToSilentFollowers()
         case .summary(let bytes): tenure?.summary = bytes
         }
     }
@@ -187,12 +188,18 @@ extension Participant {
                 stepDown(because: "it is stalled, and a hand-over has timed out")
                 break
             }
+            if log.lacksMemory, feed.isBehind {
+                stepDown(because: "it has no memory for the latest entries")
+                break
+            }
             tenure.tick(mayRest: feed.isServing && !hasLocalWork && !context.isRetiring)
         }
         if draft.damage != nil, feed.position.index <= log.outline.snapshotIndex, let owner = view.current?.node {
             sendOrReceive(.entryRequest(after: log.outline.snapshotIndex), to: owner)
         }
-        draft.beginIfDue(isLogNeeded: tenure?.ownership.isFeedingFromDisk ?? false)
+        draft.beginIfDue(
+            isLogNeeded: tenure?.ownership.isFeedingFromDisk ?? false,
+            isAwaited: tenure?.ownership.owesSnapshot ?? false)
         // Log the commit index. That record also marks the previous write as durable, so that damage to it is not
         // mistaken for a torn write.
         if log.isSynced { log.noteCommit() }
@@ -304,6 +311,7 @@ extension Participant {
             tenure.serviceCount += 1
             feed.serve(ballot)
         }
+        feed.note(fullVoter: tenure.ownership.indispensableFullVoter)
         let uncommitted = log.outline.cachedBytes(after: min(log.commit, log.durableIndex))
         feed.pause(uncommitted + tenure.ownership.heldBytes > context.settings.uncommittedBytes)
         let state = (feed.isServing ? tenure.serviceCount : nil, log.configurationIndex, log.isConfigurationFinal)
@@ -390,12 +398,13 @@ extension Participant {
             !report.hasCopy(on: context.node), report.commit >= log.last.index
         else { return false }
         return context.now - acceptMilliseconds > context.settings.retentionMilliseconds && log.isSynced
-            && feed.isIdle && feed.isReady && !draft.awaitsChunk && !view.hasPendingChanges
+            && feed.isIdle && (feed.isReady || log.lacksMemory) && !draft.awaitsChunk && !view.hasPendingChanges
     }
 
     var status: KeyspaceStatus {
         let report = tenure?.report(isServing: feed.isServing) ?? view.current?.report
         let configuration = report?.configuration ?? view.configuration
+        let lacksMemory = log.lacksMemory && tenure == nil && log.last.index > 0
         var voters =
             report?.voters
             ?? configuration.voters.map {
@@ -404,7 +413,9 @@ extension Participant {
             }
         // A voter with a full disk or a damaged log still answers heartbeats, so only that voter knows that it cannot
         // vote.
-        if log.isDiskFull || log.lostEnd != nil, let own = voters.firstIndex(where: { $0.voter.id == log.id }) {
+        if log.isDiskFull || log.lostEnd != nil || lacksMemory,
+            let own = voters.firstIndex(where: { $0.voter.id == log.id })
+        {
             voters[own].isResponsive = false
         }
         let isLearner = log.last.index > 0 && report?.hasCopy(on: context.node) != false
@@ -419,6 +430,8 @@ extension Participant {
             takeovers: takeoverCount,
             handOvers: handOverCount, summary: tenure?.summary ?? view.latest?.report.summary ?? [],
             isDiskFull: log.isDiskFull, isDiskStalled: log.isDiskStalled, damage: loss ?? draft.damage,
-            votingRight: context.votingRight, isCatchingUp: catchUpDeadlineMilliseconds != nil)
+            votingRight: context.votingRight, isCatchingUp: catchUpDeadlineMilliseconds != nil,
+            lacksMemory: lacksMemory,
+            fullVoters: context.memory.fullPeers.filter { node in voters.contains { $0.voter.node == node } })
     }
 }

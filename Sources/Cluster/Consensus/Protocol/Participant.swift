@@ -76,7 +76,7 @@ final class Participant {
     var candidacy: Candidacy? { if case .candidate(let candidacy) = role { candidacy } else { nil } }
 
     /// Whether this node could become the owner now.
-    var isReady: Bool { feed.isReady && !context.isRetiring && !log.isDiskFull && repair == nil }
+    var isReady: Bool { feed.isReady && !context.isRetiring && !log.isDiskFull && !log.lacksMemory && repair == nil }
 
     /// Whether an owner or a candidate has been heard within the election timeout.
     var hearsOwner: Bool {
@@ -282,6 +282,9 @@ final class Participant {
 
     private func take(_ accept: Accept, from node: UInt8) {
         acceptMilliseconds = context.now
+        // Without an answer the owner soon stops sending entries. Its first heartbeat after the shortage does not fit,
+        // and so starts the catch-up.
+        if log.lacksMemory { return probe("a voter without memory ignores its owner") }
         guard log.agrees(through: accept.previous) else {
             let end = accept.previous.index > log.last.index ? log.last.index : log.commit
             return sendAccepted(fits: false, end: end, round: accept.round, to: node)
@@ -301,7 +304,7 @@ final class Participant {
     private func sendAccepted(fits: Bool, end: Int, round: Int, to node: UInt8) {
         let answer = Accepted(
             ballot: log.promised, voter: log.id, fits: fits, end: end, round: round,
-            isReady: isReady && !log.isDiskStalled && !context.losesPackets)
+            isReady: isReady && !log.isDiskStalled && !context.losesPackets && !context.isShortOfMemory)
         log.send(.accepted(answer), to: node)
     }
 
@@ -353,6 +356,8 @@ final class Participant {
     }
 
     private func takeOffer(_ mark: SnapshotMark, from node: UInt8) {
+        // A node without a disk would keep the snapshot in its memory.
+        guard context.isDurable || !log.lacksMemory else { return }
         guard log.agrees(through: mark.first) else { return draft.takeOffer(mark, from: node) }
         guard mark.first.index > log.commit else { return }
         probe("a snapshot offer commits entries")

@@ -43,6 +43,9 @@ final class ProtocolContext {
     var isRetiring = false
     var votingRight = VotingRight.granted
     var load = KeyspaceLoad()
+    var memory = VoterMemory() { didSet { if oldValue.own >= .short { shortMilliseconds = now } } }
+    /// When this node was last short of memory.
+    private var shortMilliseconds: Int64?
     private var pingedMilliseconds: Int64?
     /// When the last ping was sent whose answer showed that a clock had jumped ahead.
     var clockJumpMilliseconds: Int64?
@@ -66,6 +69,12 @@ final class ProtocolContext {
     var isLeaving: Bool { isRetiring && !isDurable || members.contains { $0.node == node && $0.isLeaving } }
 
     var losesPackets: Bool { members.contains { $0.node == node && $0.losesPackets } }
+
+    /// Whether this node should own no keyspace for lack of memory. That outlasts the shortage, or nodes that are all
+    /// at their limits would pass their keyspaces back and forth.
+    var isShortOfMemory: Bool {
+        memory.own >= .short || shortMilliseconds.map { now - $0 < settings.quorumLossMilliseconds } == true
+    }
 
     func isLinked(_ node: UInt8) -> Bool { links[Int(node)] != nil }
 

@@ -41,6 +41,8 @@ final class RunnerFeed {
     private var isPaused = false
     /// The nodes in the last `noteVoters` order to the runner.
     private var voterNodes: [UInt8] = []
+    /// The node in the last `noteFullVoter` order.
+    private var fullVoter: UInt8?
 
     init(_ log: VoterLog) { self.log = log }
 
@@ -55,6 +57,11 @@ final class RunnerFeed {
         case .following: !needsReload && position.index >= loadTarget
         case .loading, .serving, .stopping, .unreadable: false
         }
+    }
+
+    /// Whether the runner has yet to load its state, or to apply committed entries.
+    var isBehind: Bool {
+        if case .loading = phase { true } else { phase == .following && position.index < log.commit }
     }
 
     /// Whether the runner's state is exactly the result of the log up to `position`. It is not while a snapshot is
@@ -87,6 +94,10 @@ final class RunnerFeed {
         context.announceClocks()
         updateVoters()
         order(.serve(ballot))
+    }
+
+    func note(fullVoter node: UInt8?) {
+        if isServing, exchange(&fullVoter, with: node) != node { order(.noteFullVoter(node)) }
     }
 
     /// Tells the runner the voters' nodes, if they have changed.
@@ -191,6 +202,7 @@ final class RunnerFeed {
             }
         case .serving, .stopping, .stopped, .unreadable: return
         }
+        if log.lacksMemory { return }
         if case .loading(let offset) = phase { load(from: offset) }
         if phase == .following { follow() }
     }
@@ -199,6 +211,7 @@ final class RunnerFeed {
         needsReload = false
         allowsReads = false
         voterNodes = []
+        fullVoter = nil
         loadTarget = log.commit
         position = log.outline.snapshot?.first ?? .start
         phase = log.outline.snapshot == nil ? .following : .loading(offset: 0)

@@ -96,15 +96,16 @@ final class SnapshotDraft {
 
     /// Begins a snapshot if the log has grown enough or is damaged, and abandons an incoming transfer that has stalled.
     /// `isLogNeeded` means that another node is still reading the old snapshot or the entries after it; the log may
-    /// then grow four times as large.
-    func beginIfDue(isLogNeeded: Bool) {
+    /// then grow four times as large. With `isAwaited`, the size of the log does not matter.
+    func beginIfDue(isLogNeeded: Bool, isAwaited: Bool) {
         if case .receiving(let transfer) = state,
             context.now - transfer.progressMilliseconds > context.settings.retentionMilliseconds
         {
             abandon()
         }
         let threshold =
-            damage != nil ? 0 : max(context.settings.snapshotAfterBytes, log.outline.snapshot?.byteCount ?? 0)
+            damage != nil || isAwaited
+            ? 0 : max(context.settings.snapshotAfterBytes, log.outline.snapshot?.byteCount ?? 0)
         guard case .none = state, !awaitsChunk, context.now >= retryMilliseconds, feed.isConsistent,
             log.outline.byteCount >= (isLogNeeded ? 4 : 1) * threshold, feed.position.index > log.outline.snapshotIndex,
             feed.isServing || feed.position.index + 1 >= log.outline.cacheStart

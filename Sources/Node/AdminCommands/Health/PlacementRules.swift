@@ -30,14 +30,23 @@ let placementRules: [FindingRule] = [
     },
     FindingRule(
         code: "voter-down", severity: .warning, isShared: true,
-        meaning: "A voter does not answer the owner of a strong keyspace, which therefore survives fewer failures.",
-        nextStep: "start or replace that node before you stop another"
+        meaning:
+            "A voter does not answer the owner of a strong keyspace, or its memory is full. The keyspace therefore "
+            + "survives fewer failures.",
+        nextStep: "start or replace that node, or raise its memory-limit if it is full, before you stop another"
     ) { facts in
         facts.keyspaces.filter(\.isOwnedWithoutVoter).observations { keyspace in
-            let names = keyspace.voters.filter { !$0.isResponsive }.map { facts.name(of: $0.voter.node) }
-            let spare = keyspace.spareNodes
-            return "has no vote from \(names.joined(separator: ", ")), and "
-                + (spare < 0 ? "stops if its owner crashes" : "can lose " + countText(spare, "more node"))
+            let full = keyspace.status?.fullVoters ?? []
+            let names = (keyspace.status?.missingVoters.map(\.node) ?? []).sorted().map {
+                facts.name(of: $0) + (full.contains($0) ? " (its memory is full)" : "")
+            }
+            let outlook =
+                switch keyspace.spareNodes {
+                case ..<0: full.isEmpty ? "stops if its owner crashes" : "cannot grow"
+                case 0: "has no vote to spare"
+                case let count: "can lose " + countText(count, "more node")
+                }
+            return "has no vote from \(names.joined(separator: ", ")), and \(outlook)"
         }
     },
     FindingRule(
@@ -101,7 +110,7 @@ let placementRules: [FindingRule] = [
 
 extension KeyspaceReport {
     fileprivate var isOwnedWithoutVoter: Bool {
-        status.map { $0.role == .owner && !$0.voters.allSatisfy(\.isResponsive) && $0.canCommit } ?? false
+        status.map { $0.role == .owner && !$0.missingVoters.isEmpty && $0.canCommit } ?? false
     }
 }
 

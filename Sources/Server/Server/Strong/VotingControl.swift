@@ -1,6 +1,7 @@
 /// The interface of the voting thread and its disk thread to all other threads. Both start with the first keyspace.
 import A2Base
 import A2Consensus
+import A2NodeState
 import A2OS
 import A2Replication
 import A2Storage
@@ -27,6 +28,7 @@ final class VotingControl: Sendable {
         let identity: @Sendable () -> (node: UInt8, region: String)
         let uncommittedBytesMax: @Sendable () -> Int
         let electionMilliseconds: @Sendable () -> Int64
+        let memory: @Sendable (inout VoterMemoryGauge) -> VoterMemory
         let scrubSeconds: @Sendable () -> Int
         let retention: @Sendable (_ diskUsedPercent: Int) -> (retention: SnapshotRetention, isCrowded: Bool)
         /// The removed keyspaces whose folders the backup no longer needs. Nil if the node sends no backups.

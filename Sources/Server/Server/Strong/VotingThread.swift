@@ -3,6 +3,7 @@
 /// The thread runs no command and touches no file, so neither a long script nor a slow disk delays its heartbeats.
 import A2Base
 import A2Consensus
+import A2NodeState
 import A2OS
 import A2PeerWire
 import A2Replication
@@ -19,6 +20,7 @@ final class VotingThread {
     private var keyspaceCount = 0
     private var holdsVotes = false
     private var isRetiring = false
+    private var memoryGauge = VoterMemoryGauge()
 
     private static let wakeUpToken = UInt64.max
     private static let statusMilliseconds: Int64 = 100
@@ -53,6 +55,7 @@ final class VotingThread {
             now = SystemClock.monotonicMilliseconds
             consensus.begin(nowMilliseconds: now, unixMilliseconds: SystemClock.wallMilliseconds)
             consensus.setElectionTimeout(milliseconds: control.host.electionMilliseconds())
+            consensus.take(.memory(control.host.memory(&memoryGauge)))
             for position in 0..<count { take(poller[position]) }
             receive()
             let (output, deadline) = consensus.finish()
