@@ -16,6 +16,8 @@ public final class MemoryGrant {
 
     /// Each thread may take this much without asking.
     public static let ungrantedBytesMax = 4 << 20
+    /// How long a client's command waits for other grants to end, and for evicted memory to return to the system.
+    public static let waitMillisecondsMax: Int64 = 2000
 
     private let node: Node
     private let purpose: Purpose
@@ -65,15 +67,5 @@ public struct CommandGrant {
 }
 
 extension CommandError {
-    private static var lackOfMemory: String { "OOM the command needs about " }
-
-    public static func lacksMemory(neededBytes: Int, freeBytes: Int) -> CommandError {
-        .built(
-            "\(lackOfMemory)\(String(humanBytes: neededBytes)) of working memory, and memory-limit leaves "
-                + "\(String(humanBytes: max(freeBytes, 0))): work on fewer elements at a time, or raise that limit")
-    }
-
-    public var isLackOfMemory: Bool {
-        if case .built(let text) = self { text.hasPrefix(Self.lackOfMemory) } else { false }
-    }
+    public var isLackOfMemory: Bool { if case .lacksMemory = self { true } else { false } }
 }

@@ -159,25 +159,45 @@ import Testing
         }
     }
 
-    @Test("A strong keyspace does not outgrow its smallest voter") func smallestVoter() {
-        simulate(Layout(hasKeyspace: true)) { cluster in
-            cluster.makeOwner(1)
-            cluster.ask(cluster[3], "CONFIG SET memory-limit 128mb maxmemory 16mb")
-            let roomBytes = cluster.info(cluster[3], "memory").integer("a2_memory_merged_max") ?? 0
-            cluster.pass(milliseconds: 5000)
-            var error: String?
-            for key in 0..<roomBytes / 200_000 where error == nil {
-                error = cluster.client(1).call("SETRANGE s:\(key) 400000 v").errorText
-                cluster.pass(milliseconds: 100)
+    @Test(
+        "A full cache evicts for a command that needs working memory, and only if that makes it fit",
+        arguments: [
+            ["RENAME {z}a {z}b"], ["MULTI", "RENAME {z}a {z}b", "EXEC"], ["SORT {z}a BY nosort STORE {z}b"],
+            ["EVAL return(redis.call('RENAME',KEYS[1],KEYS[2])) 2 {z}a {z}b"],
+        ])
+    func evictsForCommand(commands: [String]) {
+        let options = ["memory-limit=150mb", "maxmemory=46mb", "maxmemory-policy=volatile-lru"]
+        simulate(Layout(regions: [1], fsync: "everysec", options: options)) { cluster in
+            let member = String(repeating: "m", count: 20_000)
+            cluster.ask(cluster[1], (0..<600).map { ["SADD", "{z}a", "\($0)\(member)"] })
+            func fill(_ keys: Range<Int>, _ expiry: [String]) {
+                cluster.ask(
+                    cluster[1], keys.flatMap { [["SETRANGE", "\($0)", "400000", "v"], ["EXPIRE", "\($0)"] + expiry] })
             }
-            cluster.expect(
-                error?.hasPrefix("OOM node 3, a voter") == true, "the writes end with \(error ?? "no error")")
-            let usedBytes = cluster.info(cluster[3], "memory").integer("used_memory") ?? .max
-            cluster.expect(
-                usedBytes < roomBytes + (8 << 20), "the voter has \(usedBytes) bytes, and room for \(roomBytes)")
-            cluster.ask(cluster[1], "DEL " + (0..<40).map { "s:\($0)" }.joined(separator: " "))
-            cluster.wait { cluster.client(1).call("SET s:k v").errorText }
-            cluster.ask(cluster[3], "CONFIG SET memory-limit 0 maxmemory 0")
+            func run() -> String? { cluster.client(1).run(commands.map(\.words)).last?.errorText }
+            // EXPIRE XX leaves these keys without a TTL.
+            fill(0..<76, ["9000", "XX"])
+            fill(76..<78, ["9000"])
+            cluster.expect(run()?.hasPrefix("OOM") == true, "the command fits beside keys that cannot be evicted")
+            cluster.expect(cluster.figure("evicted_keys", at: 1) == 0, "keys are evicted in vain")
+            cluster.ask(cluster[1], (0..<76).map { ["EXPIRE", "\($0)", "9000"] })
+            let error = run()
+            cluster.expect(error == nil, "the command gets \(error ?? "")")
+            cluster.expect("EXISTS {z}b", at: 1, gives: "1")
+            cluster.expect(cluster.figure("evicted_keys", at: 1) < 76, "the whole cache is evicted")
+        }
+    }
+
+    @Test("The warning that memory is full does not come after the cure") func lateWarning() {
+        simulate(Layout(regions: [1], options: ["maxmemory=1mb"])) { cluster in
+            for _ in 0..<10 {
+                cluster.client(1).call("APPEND k " + String(repeating: "v", count: 400_000))
+                cluster.pass(milliseconds: 500)
+            }
+            cluster.ask(cluster[1], "CONFIG SET maxmemory 0")
+            cluster.pass(milliseconds: 65_000)
+            let count = cluster[1].log.count { $0.contains("memory is full, writes are refused") }
+            cluster.expect(count == 1, "the warning is logged \(count) times")
         }
     }
 

@@ -48,9 +48,13 @@ extension Executor {
             if parksPartitions { held.forEach { node.parked.insert(partitions[$0]) } }
             if context.pointee.drafts { rehearse(session, reply, body) } else { body(&self) }
             if parksPartitions { node.parked.removeAll() }
-            guard let interruption = interruption.take() else { break }
+            guard var interruption = interruption.take() else { break }
             if !context.pointee.drafts, case .failed(let error) = interruption {
                 reply.pointee.truncate(to: mark)
+                if requestsRoom(after: error) {
+                    commitHeld()
+                    return held
+                }
                 refuse(error, reply)
                 break
             }
@@ -61,6 +65,7 @@ extension Executor {
             session.pointee.user = user
             reply.pointee.protocolVersion = version
             held.forEach { locking.release($0) }
+            if case .failed(let error) = interruption, requestsRoom(after: error) { interruption = .takesLong }
             switch interruption {
             case .missing(let missing): held = round < Self.roundsMax ? held.union(missing) : .all
             case .takesLong: return held

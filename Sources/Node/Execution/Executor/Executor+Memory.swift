@@ -26,39 +26,6 @@ extension Executor {
         node.memory.endGrant(held: &heldBytes)
     }
 
-    /// Takes a memory grant for a write with megabytes of arguments, which its frame copies, and evicts keys for it if
-    /// allowed. Returns nil if the log and the memory have room, and otherwise the error.
-    public mutating func refusal(ofLargeWrite bytes: Int) -> CommandError? {
-        if let refusal = node.refusal(ofLoggedBytes: bytes) { return refusal }
-        let place = context
-        var heldBytes = place.pointee.grantedBytes
-        var isGranted = node.memory.grant(2 * bytes, held: &heldBytes, for: .work)
-        place.pointee.grantedBytes = heldBytes
-        if !isGranted, evict(bytes: 2 * bytes - node.memory.grantableBytes(for: .work)) {
-            heldBytes = place.pointee.grantedBytes
-            isGranted = node.memory.grant(2 * bytes, held: &heldBytes, for: .work)
-            place.pointee.grantedBytes = heldBytes
-        }
-        return isGranted ? nil : .lacksMemory(neededBytes: 2 * bytes, freeBytes: node.memory.grantableBytes(for: .work))
-    }
-
-    /// Evicts about `bytes` for a large write. Returns false, and evicts nothing, if eviction is not allowed, if the
-    /// write could not fit anyway, or if other commands hold grants, which will end soon.
-    private mutating func evict(bytes: Int) -> Bool {
-        guard node.memory.evictionPolicy != .noEviction, !node.memory.canSpill, takesWrites,
-            node.memory.grantedBytes == 0,
-            node[gate: .following] == nil, bytes < node.memory.evictableBytes / 4
-        else { return false }
-        let client = writer.take()
-        defer { writer = client }
-        let targetBytes = node.memory.dataBytes - bytes
-        var futileCount = 0
-        while node.memory.dataBytes >= targetBytes, futileCount < 16 {
-            futileCount = (evictOne() ?? 0) > 0 ? 0 : futileCount + 1
-        }
-        return true
-    }
-
     /// Updates the search indexes for the keys that this executor has written; only then does their memory change. If
     /// that were left to upkeep, writers would pass the limit, and eviction would go on long after it had made room. No
     /// partition may be locked.
@@ -191,7 +158,7 @@ extension Executor {
     }
 
     /// Evicts one key. Returns the bytes freed, or nil if there is nothing to evict.
-    private mutating func evictOne() -> Int? {
+    mutating func evictOne() -> Int? {
         guard let best = evictions.choose(on: node, locking: locking, skipping: reserved, context) else { return nil }
         locking.acquire(best.partition)
         defer { locking.release(best.partition) }

@@ -118,7 +118,7 @@ extension Executor {
             finish(walk, &call)
             return nil
         case .host(let request): return request
-        case .rollBack(let error) where scriptTicksAtStart == nil:
+        case .rollBack(let error) where scriptTicksAtStart == nil || requestsRoom(after: error):
             interruption = .failed(error)
             return nil
         default: return nil

@@ -60,6 +60,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// Opened by the thread's first script.
     var scripts: (run: ScriptRun, lua: ScriptState)?
     public var longScripts = LongScriptPolicy.runHere
+    public var roomRequest = RoomRequest.unavailable
     /// Commands that scripts have called, while a client runs MONITOR; nil otherwise.
     public var monitoredCalls: [(database: Int, words: [[UInt8]])]?
 
@@ -235,10 +236,15 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     }
 
     /// Handles a handler's error, and returns true if the command is left to the script thread. An event loop does that
-    /// for `takesLong`, outside transactions and drafts; elsewhere such a command runs again at once. Other errors
-    /// become the reply.
+    /// for `takesLong`, outside transactions and drafts; elsewhere such a command runs again at once. A cache does it
+    /// for a lack of memory too. Other errors become the reply.
     @inline(never)
-    private func isHandedOver(_ call: inout Invocation, after error: CommandError) -> Bool {
+    mutating func isHandedOver(_ call: inout Invocation, after error: CommandError) -> Bool {
+        if error.isLackOfMemory, isRepeatable(call), requestsRoom(after: error) {
+            call.effect =
+                call.isInTransaction ? .rollBack(error) : .handOver(partitions(of: call.command, call.arguments))
+            return true
+        }
         guard case .fixed(let text) = error, case .fixed(let long) = CommandError.takesLong,
             ByteView(text) == ByteView(long)
         else {
@@ -252,6 +258,17 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         call.mayTakeLong = true
         do { try call.command.handler(&call) } catch { fail(&call, error) }
         return false
+    }
+
+    /// Whether the script thread can run a command that has failed. It cannot block a client or run a scan in slices.
+    private func isRepeatable(_ call: borrowing Invocation) -> Bool {
+        if call.isInTransaction, context.pointee.drafts { return true }
+        guard call.command.pointee.hasKeys, call.command.pointee.flags.isDisjoint(with: [.blocking, .walks]) else {
+            return false
+        }
+        return partitions(of: call.command, call.arguments).array.allSatisfy {
+            partitions[$0].pointee.draftStamp.isZero
+        }
     }
 
     @inline(__always)
@@ -304,7 +321,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         case .fixed(let text):
             reply.pointee.error(text)
             statistics.countError(ByteView(text), of: command, user: user)
-        case .built, .bytes:
+        case .built, .bytes, .lacksMemory:
             error.text.withView {
                 reply.pointee.error($0)
                 statistics.countError($0, of: command, user: user)

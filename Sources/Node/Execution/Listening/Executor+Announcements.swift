@@ -113,8 +113,7 @@ extension Executor {
                 try StorePlan.requireShortName(for: call)
                 try StorePlan.requireMemory(for: call)
             } catch {
-                fail(&call, error)
-                return count(&call)
+                return isHandedOver(&call, after: error) ? () : count(&call)
             }
         }
         if call.session.tracking == nil, context.pointee.audience.events.isDisjoint(with: [.new, .miss]) {

@@ -7,6 +7,8 @@ public enum CommandError: Error {
     case built(String)
     /// Includes client input, which need not be valid UTF-8.
     case bytes([UInt8])
+    /// A `MemoryGrant` was refused. The handler has written nothing.
+    case lacksMemory(neededBytes: Int, freeBytes: Int)
 
     /// An internal signal that no client sees. The handler has changed nothing, and is run again on a thread where
     /// `Invocation.mayTakeLong` is true.
@@ -90,6 +92,11 @@ public enum CommandError: Error {
         case .fixed(let text): ByteView(text).array
         case .built(let text): Array(text.utf8)
         case .bytes(let text): text
+        case .lacksMemory(let neededBytes, let freeBytes):
+            Array(
+                ("OOM the command needs about \(String(humanBytes: neededBytes)) of working memory, and memory-limit "
+                    + "leaves \(String(humanBytes: max(freeBytes, 0))): work on fewer elements at a time, or raise "
+                    + "that limit").utf8)
         }
     }
 }

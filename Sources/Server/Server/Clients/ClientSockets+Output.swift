@@ -83,7 +83,7 @@ extension ClientSockets {
         // its answer.
         return connection.pointee.hasUsedData
             || !node.persistence.withLock { $0.diskIsSlow }
-                && node.cluster.withLock { $0.stall != .stuckDisk }
+                && node.cluster.withLock { $0.stall?.isOfDisk != true }
     }
 
     /// Syncs the log for the replies awaiting sync, or leaves that to the log thread if it would block this loop for

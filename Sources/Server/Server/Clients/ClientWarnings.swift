@@ -15,7 +15,8 @@ struct ClientWarnings {
     private var handshakes = LogLimiter(intervalMilliseconds: 1000)
     private var plainPasswords = LogLimiter(intervalMilliseconds: 86_400_000)
     private var fullMemory = LogLimiter(intervalMilliseconds: 60_000)
-    private var writesRefused: UInt64 = 0
+    /// The node's count of writes refused for lack of memory, at the last check and at the last warning.
+    private var writesRefused: (checked: UInt64, logged: UInt64) = (0, 0)
 
     init(_ logger: Logger, _ health: HealthMonitor) {
         self.logger = logger
@@ -99,7 +100,9 @@ struct ClientWarnings {
 
     mutating func checkMemory(of node: Node) {
         let refused = node.memory.writesRefused.load(ordering: .relaxed)
-        guard refused != writesRefused, fullMemory.note(nowMilliseconds: SystemClock.monotonicMilliseconds) != nil
+        // Only a new refusal is logged: after the limiter's pause, the memory may have been freed.
+        guard exchange(&writesRefused.checked, with: refused) != refused,
+            fullMemory.note(nowMilliseconds: SystemClock.monotonicMilliseconds) != nil
         else { return }
         logger.warning(
             "memory is full, writes are refused: raise maxmemory, choose a maxmemory-policy, or delete keys",
@@ -108,8 +111,8 @@ struct ClientWarnings {
                 "clients": .number(node.memory.clientBytes.load(ordering: .relaxed)),
                 "maxmemory": .number(node.memory.limitBytes),
                 "policy": .text(node.settings.text(.maxmemoryPolicy)),
-                "refused": .number(Int(refused &- writesRefused)),
+                "refused": .number(Int(refused &- writesRefused.logged)),
             ])
-        writesRefused = refused
+        writesRefused.logged = refused
     }
 }

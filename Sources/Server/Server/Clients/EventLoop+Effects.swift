@@ -185,18 +185,17 @@ extension EventLoop {
     private func admitLargeWrite(bytes: Int, _ connection: UnsafeMutablePointer<ClientConnection>, mayWait: Bool)
         -> Route?
     {
-        let since = connection.pointee.lacksMemorySinceMilliseconds.take() ?? steadyMilliseconds
-        guard let refusal = executor.refusal(ofLargeWrite: bytes) else { return nil }
+        let firstTry = connection.pointee.lacksMemorySinceMilliseconds.take()
+        let since = firstTry ?? steadyMilliseconds
+        guard let refusal = executor.refusal(ofLargeWrite: bytes, evicts: firstTry == nil) else { return nil }
         guard refusal.isLackOfMemory else { return .reject(refusal) }
-        if mayWait, !scheduler.isStopping, steadyMilliseconds - since < Self.memoryWaitMillisecondsMax {
+        if mayWait, !scheduler.isStopping, steadyMilliseconds - since < MemoryGrant.waitMillisecondsMax {
             connection.pointee.lacksMemorySinceMilliseconds = since
             return .wait(.node)
         }
         node.memory.countRefusedWrite()
         return .reject(refusal)
     }
-
-    private static var memoryWaitMillisecondsMax: Int64 { 2000 }
 
     /// Whether writes wait for the disk. On a full disk they get an error instead.
     private var waitsForDisk: Bool { holdsWrites && node.diskGate == nil }

@@ -85,6 +85,7 @@ final class EventLoop {
             node: node, locking: shared.locks, statistics: node.statistics.loops[index],
             random: SeededRandom(seed: Entropy.seed))
         executor.longScripts = .handOver
+        executor.roomRequest = .available
         executor.context.pointee.quotas.attempt = .first
         try poller.add(shared.mailboxes[index].wakeUp.descriptor, token: Self.mailboxToken, for: .read)
         try acceptor.watch(poller)

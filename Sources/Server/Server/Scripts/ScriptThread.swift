@@ -1,4 +1,4 @@
-/// The thread for long scripts, copies and JSON paths, so that they stall no loop.
+/// The thread for long scripts, copies and JSON paths, and for commands that a cache has to evict for, so that they stall no loop.
 ///
 /// A loop rolls such a script back and hands over its command, the EVAL or the enclosing EXEC. This thread reserves the
 /// script's partitions with every loop and only then locks them, so no loop ever blocks on a lock that a long script
@@ -69,6 +69,7 @@ final class ScriptThread {
 
     /// The stack size of every thread that runs Lua. Pages that are never touched cost nothing.
     static let stackBytes = 16 << 20
+    private static let evictionRoundsMax = 8
 
     init(_ shared: ProcessState) {
         self.shared = shared
@@ -89,14 +90,48 @@ final class ScriptThread {
                 continue
             }
             shared.node.scripts.isKilled.store(false, ordering: .relaxed)
-            begin(job, &executor)
-            if case .handOver(let more) = job.effect { run(job, in: more.union(job.partitions), &executor) }
-            if case .handOver = job.effect { run(job, in: .all, &executor) }
+            runMakingRoom(job, &executor)
             job.needsDisk = exchange(&executor.context.pointee.quotas.needsDisk, with: false)
             executor.maintainScripts()
             executor.publishCounters()
             reserve(nil)
             shared.mailboxes[job.client.loop].post(.scriptEnded(job))
+        }
+    }
+
+    /// Runs the job, and in a cache evicts and runs it again while it lacks memory.
+    private func runMakingRoom(_ job: ScriptJob, _ executor: inout Executor<PartitionLocks>) {
+        var mayEvict = true
+        var evictedBytes = 0
+        for round in 1... {
+            executor.roomRequest = mayEvict && round <= Self.evictionRoundsMax ? .available : .unavailable
+            begin(job, &executor)
+            for isLast in [false, true] {
+                guard case .handOver(let more) = job.effect else { return }
+                if case .made = executor.roomRequest { break }
+                run(job, in: isLast ? .all : more.union(job.partitions), &executor)
+            }
+            guard case .handOver(let named) = job.effect, case .made(let missingBytes) = executor.roomRequest else {
+                return
+            }
+            reserve(PartitionSet())
+            executor.keepOut(of: PartitionSet())
+            // A script asks for its memory in small steps, so each round frees at least as much as all before it.
+            let bytes = max(missingBytes, evictedBytes)
+            evictedBytes += bytes
+            let wantedBytes = shared.node.memory.grantableBytes(for: .work) + missingBytes
+            mayEvict = executor.evict(missingBytes: bytes, sparing: named)
+            if mayEvict { awaitGrantable(bytes: wantedBytes) }
+        }
+    }
+
+    private func awaitGrantable(bytes: Int) {
+        let end = SystemClock.monotonicMilliseconds + MemoryGrant.waitMillisecondsMax
+        // The wait is pointless once the grants have ended and writers have filled the room.
+        while shared.node.memory.grantableBytes(for: .work) < bytes, SystemClock.monotonicMilliseconds < end,
+            !shared.node.memory.isOverLimit || shared.node.memory.grantedBytes > 0
+        {
+            sleep(milliseconds: 5)
         }
     }
 
