@@ -10,6 +10,9 @@
 /// founds a cluster when all of them are waiting with a higher ticket, and have confirmed that after the last change it
 /// saw. So there was a moment at which the whole set was waiting. A process that starts later must poll this node
 /// before it founds, which counts as a change here.
+///
+/// The set only keeps a node from founding. A node joins a cluster only if one of its configured peers belongs to it,
+/// or if a node with which it has waited has founded it. Any other cluster may merely be dialling a reused address.
 import A2Base
 import A2PeerWire
 
@@ -31,6 +34,8 @@ public struct ClusterFormation: Sendable {
 
     private struct Contact {
         var answer: Introduction?
+        /// The ticket with which this address was last seen waiting.
+        var waitingTicket: UInt64?
         /// The value of `step` when the latest poll was sent. `confirmedStep` is its value when the last answered poll
         /// was sent, or when a poll last failed.
         var askedStep: UInt64 = 0
@@ -51,6 +56,9 @@ public struct ClusterFormation: Sendable {
     private let own: PeerAddress
     private let name: String
     private let givenNodeID: UInt8?
+    /// The configured peers, and the members of a cluster that this node has given up.
+    private var namedPeers: [PeerAddress] = []
+    /// `namedPeers`, and the nodes that have dialled this one.
     private var directPeers: [PeerAddress] = []
     /// The state of polling each address. It is only looked up, never iterated, so that hash order cannot affect a
     /// decision.
@@ -68,7 +76,7 @@ public struct ClusterFormation: Sendable {
         own = settings.advertise
         name = settings.name
         givenNodeID = settings.isNodeNumberGiven ? settings.nodeNumber : nil
-        add(settings.seeds)
+        addNamed(settings.seeds)
     }
 
     public var isWaiting: Bool { phase == .waiting }
@@ -112,6 +120,12 @@ public struct ClusterFormation: Sendable {
         contacts = [:]
         hasFounded = false
         hasJoined = false
+        addNamed(peers)
+    }
+
+    /// Polls these peers from now on, and lets this node join their cluster.
+    public mutating func addNamed(_ peers: [PeerAddress]) {
+        namedPeers += peers.filter { !namedPeers.contains($0) }
         add(peers)
     }
 
@@ -146,6 +160,7 @@ public struct ClusterFormation: Sendable {
         step += 1
         contact.confirmedStep = answer == nil ? step : contact.askedStep
         contact.answer = answer
+        if let answer, answer.phase == .waiting { contact.waitingTicket = answer.ticket }
         contacts[address] = contact
         if isNews { noteChange() }
     }
@@ -155,6 +170,7 @@ public struct ClusterFormation: Sendable {
     public mutating func noteDialler(_ theirs: Introduction) -> Bool {
         let address = theirs.identity.address
         if theirs.ticket == ticket { return false }
+        if theirs.phase == .waiting { contacts[address, default: Contact()].waitingTicket = theirs.ticket }
         let known = contacts[address]?.answer
         if directPeers.contains(address), known?.ticket == theirs.ticket, known?.phase == theirs.phase { return false }
         add([address])
@@ -204,7 +220,13 @@ public struct ClusterFormation: Sendable {
     /// The member whose cluster this node will join. An unused cluster ranks last, because it yields to any other.
     public var sponsor: Introduction? {
         if answers.contains(where: { $0.phase == .excluding }) { return nil }
-        return answers.first { $0.phase == .member } ?? answers.first { $0.phase == .unused }
+        let named = answers.filter { $0.phase.admitsJoiners && $0.clusterID.map(isNamed) == true }
+        return named.first { $0.phase == .member } ?? named.first
+    }
+
+    private func isNamed(_ cluster: ClusterID) -> Bool {
+        namedPeers.contains { contacts[$0]?.answer?.clusterID == cluster }
+            || addresses.contains { contacts[$0]?.waitingTicket == cluster.founderTicket }
     }
 
     private var choice: NodeIDChoice? {
@@ -240,19 +262,16 @@ public struct ClusterFormation: Sendable {
         case .exhausted: return "all 255 node ids are in use. Give this node the --node-id of one that is gone"
         case .granted: return "it is about to join"
         case nil:
+            if let stranger = answers.first(where: { $0.phase.admitsJoiners }) {
+                return "\(stranger.identity.label) belongs to a cluster that is not among this node's peers. To join "
+                    + "that cluster, restart this node with --peer \(stranger.identity.address). To found a separate "
+                    + "one, run 'a2 cluster init' on this node"
+            }
             let missing = addresses.filter { contacts[$0]?.answer?.phase != .waiting }
             if missing.isEmpty { return "all peers are waiting, and one of them is about to found the cluster" }
             return "no member has answered, and these peers are not known to be empty: "
                 + missing.map(\.description).joined(separator: ", ")
                 + ". Start them, or run 'a2 cluster init' on one node to found a new, empty cluster"
         }
-    }
-
-    /// Whether this node gives up its cluster for the other's.
-    public static func givesWay(_ own: Introduction, to other: Introduction) -> Bool {
-        guard own.phase == .unused, let ours = own.clusterID, let theirs = other.clusterID, ours != theirs else {
-            return false
-        }
-        return other.phase == .member || other.phase == .unused && ours > theirs
     }
 }

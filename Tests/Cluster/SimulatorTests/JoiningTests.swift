@@ -142,16 +142,44 @@ import Testing
         #expect(scenario.shown("n") == ["'9'"] && scenario.shown("f") == ["'3.5'"] && scenario.shown("t") == ["'abbb'"])
     }
 
-    @Test("A member that restarts empty without --peer gives way if unused, and else stops", arguments: [false, true])
+    @Test("A new cluster does not join one that dials the address of a stopped member", arguments: [0, 3000])
+    func reusedAddress(pauseMilliseconds: Int) {
+        let scenario = world { $0.assignsNodeIDs = true }
+        startAll(scenario)
+        scenario.crash(2)
+        scenario.cluster.mayHaveTwoClusters = true
+        scenario.cluster.start(2, seeds: [3])
+        scenario.pass(Int64(pauseMilliseconds))
+        scenario.cluster.start(3, seeds: [2])
+        scenario.pass(12_000)
+        if isLoading(scenario, 2) {
+            #expect(["--peer", "a2 cluster init"].allSatisfy(scenario.report(2).obstacle.contains))
+            scenario.cluster.initialize(2)
+        }
+        for index in 2...3 { scenario.runUntilTaken(index, "FLUSHALL") }
+        scenario.pass(12_000)
+        let clusters = (0...3).map { scenario.report($0).clusterID }
+        #expect(clusters[2] == clusters[3] && clusters[2] != clusters[0])
+        #expect(scenario.run(2, "SET own v") == .ok && scenario.run(0, "EXISTS {a}started own") == .integer(1))
+    }
+
+    @Test("A member that restarts empty without --peer stops, and joins if it gets one", arguments: [false, true])
     func restartsWithoutPeer(isUsed: Bool) {
-        let scenario = world()
+        let scenario = world(disks: true)
         startAll(scenario, [[], [0], [0]])
         scenario.pass(1000)
         scenario.crash(0)
+        scenario.cluster.slots[0].disk = nil
         scenario.cluster.start(0, seeds: [])
         if isUsed { #expect(scenario.run(0, "SET own v", later: 0) == .ok) }
         scenario.pass(8000)
-        guard isUsed else { return #expect(scenario.rest() == [] && scenario.shown("{a}started") == ["'3'"]) }
+        guard isUsed else {
+            let refusal = text(scenario.run(0, "FLUSHALL"))
+            #expect(["READONLY", "--peer", "a2 cluster remove 1"].allSatisfy(refusal.contains))
+            scenario.crash(0)
+            scenario.cluster.start(0, seeds: [1])
+            return #expect(scenario.rest() == [] && scenario.shown("{a}started") == ["'3'"])
+        }
         for command in ["A2.READY", "SET more v"] {
             #expect(text(scenario.run(0, command)).contains("READONLY another cluster lists this node"))
         }
@@ -164,13 +192,14 @@ import Testing
         }
     }
 
-    @Test("Of two unused clusters of one the higher id gives way", arguments: 0..<3)
+    @Test("Of two unused clusters of one, the node that names the other gives way", arguments: 0..<3)
     func twoUnused(seed: Int) {
         let scenario = world(seed: UInt64(seed), disks: true) { $0.assignsNodeIDs = true }
         for index in 0..<2 { scenario.cluster.start(index, seeds: []) }
+        let named = scenario.report(0).clusterID
         scenario.restart(1, seeds: [0])
         #expect(scenario.rest() == [])
-        #expect(scenario.report(0).clusterID == scenario.cluster.knownClusters.min())
+        #expect(scenario.report(1).clusterID == named)
         #expect(scenario.sum(\.clusterConflicts) == 0)
     }
 

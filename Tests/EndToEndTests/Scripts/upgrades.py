@@ -228,11 +228,12 @@ def scans():
 
 
 def refounded():
-    """A member without --peer that restarts empty with the newer release founds a cluster, and gives it up again."""
+    """A member that restarts empty with the newer release joins at the level of its peers."""
     nodes = Cluster(3, "--ephemeral", peers="earlier", command=OLDER).nodes
     assert nodes[1].call("SET key value") == b"OK"
     nodes[0].stop()
     nodes[0].command = NEWER
+    nodes[0].flags += ["--peer", f"127.0.0.1:{nodes[1].peer_port}"]
     nodes[0].start()
     until(lambda: nodes[0].call("GET key") == b"value")
     assert len(set(levels(nodes))) == 1, levels(nodes)

@@ -57,6 +57,29 @@ extension SimulatedCluster {
         }
     }
 
+    @Test(
+        "A refused process exits once its rival has been gone for replace-after, and takes its place at the next start")
+    func goneRival() {
+        simulate(Layout(hasKeyspace: true, options: ["replace-after=20"])) { cluster in
+            let clone = cluster.makeClone(of: cluster[1])
+            cluster.start(clone)
+            cluster.awaitLog(of: clone, "another process runs as node 1")
+            cluster.pass(milliseconds: 25_000)
+            cluster.restart(cluster[1]) { cluster.pass(milliseconds: 12_000) }
+            cluster.ask(cluster[1], "SET k original")
+            cluster.pass(milliseconds: 1000)
+            cluster[1].process?.losePower()
+            cluster.pass(milliseconds: 19_000)
+            cluster.isSupervising = true
+            cluster.wait(milliseconds: 20_000) {
+                clone.process?.state == .exited(status: 75) ? nil : "it does not exit"
+            }
+            cluster.start(clone)
+            cluster.awaitReady([clone])
+            cluster.expect("GET k", at: clone.id, gives: "original")
+        }
+    }
+
     @Test("The writes of an isolated clone stay on it, also if it restarts", arguments: [false, true])
     func isolatedClone(isOriginalLost: Bool) {
         simulate(Layout()) { cluster in

@@ -44,6 +44,8 @@ public enum PeerAction: Sendable {
     /// Note that the spending counted in the quota meters has all been written to the keys, so the log has it if it is
     /// closed cleanly.
     case noteMetersBooked
+    /// Stop in order, with an exit status at which a supervisor starts the node again.
+    case exitForRestart
     /// For the thread that uses the direct links.
     case direct(DirectLinkAction)
     /// Write one line to the server log.

@@ -88,9 +88,17 @@ extension PeerNetwork {
 
     // MARK: Introductions
 
+    /// Whether this node's cluster has never had another member or a write.
+    private var isUnused: Bool { formation.isMember && !hasEverMet && !data.hasData() }
+
+    /// Whether the operator has given the link's other end as a peer.
+    private func isNamed(_ theirs: Introduction, _ link: PeerLink) -> Bool {
+        link.target.map { targets[$0].isSeed } ?? settings.seeds.contains(theirs.identity.address)
+    }
+
     private func introduction(to address: PeerAddress?) -> Introduction {
         if formation.isWaiting { return formation.introduce(identity, to: address) }
-        var phase: Introduction.Phase = !hasEverMet && !data.hasData() ? .unused : .member
+        var phase: Introduction.Phase = isUnused ? .unused : .member
         if formation.isJoining { phase = .joining }
         if formation.isDeparted || !membership.isStaying || rivalCluster != nil { phase = .refused }
         var own = Introduction(
@@ -142,12 +150,13 @@ extension PeerNetwork {
         let own = introduction(to: nil)
         let label = theirs.identity.label
         let isOurs = theirs.clusterID == own.clusterID
-        if formation.isDeparted && isOurs && theirs.phase.admitsJoiners || ClusterFormation.givesWay(own, to: theirs) {
+        let isNamed = isNamed(theirs, link)
+        if theirs.phase.admitsJoiners, isOurs ? formation.isDeparted : isUnused && isNamed {
             let reason =
                 isOurs
                 ? "it had left the cluster and rejoins through" : "its own cluster is unused, so it joins that of"
             notify(.mustStartOver(reason: "\(reason) \(label)"))
-            _ = formation.noteDialler(theirs)
+            formation.addNamed([theirs.identity.address])
             return
         }
         // Ignore an introduction from this node's own cluster: it is a late answer to a poll from the waiting phase.
@@ -156,20 +165,31 @@ extension PeerNetwork {
             targets[target].finding = theirs.phase.admitsJoiners ? .otherCluster : .noMember
             if theirs.phase == .waiting { targets[target].complaint = "\(label) has no data and is waiting to join" }
         }
+        // An unused node dials only its configured peers, and gives up its cluster for theirs.
         guard let ours = own.clusterID, let other = theirs.clusterID, !isOurs, own.phase != .joining,
-            theirs.phase != .joining, !ClusterFormation.givesWay(theirs, to: own)
+            theirs.phase != .joining, theirs.phase != .unused || link.target != nil
         else { return }
         counters.clusterConflicts &+= 1
         let text =
-            "\(label) belongs to cluster \(other), and this node to cluster \(ours). Data never merges across clusters: "
-            + "save one with 'a2 snapshot save', copy its keys with 'a2 snapshot restore --into URI --as-new-writes', "
-            + "and restart its nodes with empty data directories"
+            "\(label) belongs to cluster \(other), and this node to cluster \(ours). " + remedy(forMeeting: theirs)
         noteRefusal(Refusal(.otherCluster, text), isTheirs: false, isProved: true, link, now)
-        noteRival(of: other, theirs, text)
+        // A node whose peers are all elsewhere was meant for another cluster, and its peers have to join through it.
+        if isNamed || !targets.contains(where: { $0.isSeed && !$0.isSelf }) { noteRival(of: other, theirs, text) }
+    }
+
+    private func remedy(forMeeting theirs: Introduction) -> String {
+        if isUnused, let own = theirs.holders.first(where: { $0.address == settings.advertise }) {
+            return "To join that cluster, restart this node with --peer \(theirs.identity.address). To keep it apart, "
+                + "run 'a2 cluster remove \(own.nodeID)' in that cluster, or restart this node with another --peer-port"
+        }
+        return "Data never merges across clusters: save one with 'a2 snapshot save', copy its keys with 'a2 snapshot "
+            + "restore --into URI --as-new-writes', and restart its nodes with empty data directories. If one has no "
+            + "keys yet, it is enough to restart it with the other as its --peer"
     }
 
     /// Rejects writes if this node is alone in its cluster and another cluster lists it as a member. That happens when
-    /// a member restarts empty without --peer and founds a second cluster, whose writes would be lost.
+    /// a member restarts empty without --peer and founds a second cluster, whose writes would be lost, and when a new
+    /// node has the address of a stopped member. Only the operator can tell which.
     private func noteRival(of cluster: ClusterID, _ theirs: Introduction, _ text: String) {
         guard theirs.phase == .member, formation.isMember else { return }
         let isAlone = members.present.allSatisfy { $0.node == nodeID }

@@ -2,7 +2,7 @@
 ///
 /// A process that finds that it was rolled back before it has accepted a write becomes a copy, and collects what it
 /// lacks. One that has been serving, or whose original is alive, is excluded until it ends. It keeps dialling, so that
-/// the members can report it. Release 0.11 takes no part.
+/// the members can report it, and so that it notices when its rival is gone. Release 0.11 takes no part.
 import A2Base
 import A2Execution
 import A2Membership
@@ -18,6 +18,9 @@ struct RunState {
     /// The latest fence that a member has recorded of any run on this directory.
     fileprivate var recordedFenceTick: UInt64 = 0
     fileprivate var noted: KeptRuns
+    /// For an excluded process that has accepted no write: when `recordedFenceTick` last grew, which shows that a
+    /// member has heard the process that runs in its place. Otherwise nil.
+    fileprivate var rivalHeardMilliseconds: Int64?
 
     init(_ recovered: RecoveredState) {
         kept = recovered.runs
@@ -173,7 +176,7 @@ extension PeerNetwork {
     // MARK: This process
 
     private func compareOwnRuns(with record: RunHistory?, of peer: PeerIdentity) {
-        guard !runs.standing.isExcluded else { return }
+        guard !runs.standing.isExcluded else { return record.map(watchRival) ?? () }
         runs.recordedFenceTick = max(runs.recordedFenceTick, record?.fenceTick ?? 0)
         guard let divergence = record?.divergenceTick(from: runs.kept.runs) else {
             if runs.kept.runs.contains(where: { $0.id == record?.linkedRun }) {
@@ -197,6 +200,25 @@ extension PeerNetwork {
                     + "restart it, and it fetches what it lacks")
         } else {
             noteRollback(because: fact)
+        }
+    }
+
+    /// Asks for a restart once the members have not heard the rival of this process for `replace-after`. The next run
+    /// then takes the node's place, as a copy does. A shorter wait would let a forgotten clone do so during an upgrade.
+    private func watchRival(in record: RunHistory) {
+        guard let heard = runs.rivalHeardMilliseconds else { return }
+        let limit = settings.timing.replaceAfterMilliseconds
+        if record.fenceTick > runs.recordedFenceTick {
+            runs.recordedFenceTick = record.fenceTick
+            runs.rivalHeardMilliseconds = now.monotonicMilliseconds
+        } else if limit > 0, now.monotonicMilliseconds - heard >= limit {
+            probe("a refused process exits because its rival is gone")
+            runs.rivalHeardMilliseconds = nil
+            log(
+                .warning,
+                "the members have not heard the other process of node \(nodeID) for \(limit / 1000) s (replace-after), "
+                    + "so this one exits. Start it again, and it takes that process's place")
+            actions.append(.exitForRestart)
         }
     }
 
@@ -238,7 +260,8 @@ extension PeerNetwork {
     }
 
     /// Excludes this process, because a member has found an earlier process of this node alive. The verdict lasts until
-    /// this process ends, so that a forgotten clone cannot take the node's place when the original restarts.
+    /// this process ends, so that a forgotten clone cannot take the node's place when the original restarts; see
+    /// `watchRival`.
     func noteOtherRun(_ refusal: Refusal) {
         guard runs.id != nil, !runs.standing.isExcluded else { return }
         exclude(
@@ -253,6 +276,8 @@ extension PeerNetwork {
         markAsCopy()
         doubtVotes()
         runs.standing = standing
+        let hasWritten = standing == .forked || latestOwnWriteTick > runs.kept.runs.last?.baseTick ?? 0
+        runs.rivalHeardMilliseconds = hasWritten ? nil : now.monotonicMilliseconds
         for link in links where link.isEstablished { close(link) }
         directLinks.endAllLinks()
         barWrites(reason)

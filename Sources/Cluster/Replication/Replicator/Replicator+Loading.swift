@@ -93,7 +93,7 @@ extension Replicator {
     // MARK: Transitions
 
     private func found(as name: Replica, _ now: Moment) {
-        let id = ClusterID(&network.random)
+        let id = ClusterID(founderTicket: network.formation.ticket, &network.random)
         network.formation.found(id)
         if name != replica { node.id = name.impliedNode }
         takeName(name)

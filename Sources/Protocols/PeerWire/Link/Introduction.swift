@@ -19,6 +19,14 @@ public struct ClusterID: Comparable, Hashable, Sendable, CustomStringConvertible
         rawValue = max(UInt128(random.next()) << 64 | UInt128(random.next()), 1)
     }
 
+    /// The id of a new cluster. It includes the founder's ticket, by which the nodes that have waited with the founder
+    /// recognise the cluster.
+    public init(founderTicket: UInt64, _ random: inout SeededRandom) {
+        rawValue = UInt128(max(random.next(), 1)) << 64 | UInt128(founderTicket)
+    }
+
+    public var founderTicket: UInt64 { UInt64(truncatingIfNeeded: rawValue) }
+
     public static func < (left: ClusterID, right: ClusterID) -> Bool { left.rawValue < right.rawValue }
 
     public var description: String {

@@ -12,6 +12,7 @@ import A2Keyspace
 import A2Membership
 import A2NodeState
 import A2OS
+import A2Options
 import A2PeerWire
 import A2Replication
 import A2TLS
@@ -238,6 +239,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
                 case .syncLog: shared.log?.mailbox.post(.sync)
                 case .noteMemberAway(let isAway): shared.log?.note(isMemberAway: isAway)
                 case .noteMetersBooked: shared.log?.keeper.noteMetersBooked()
+                case .exitForRestart:
+                    shared.stop.ask(.graceful, reason: "its rival is gone", status: ExitStatus.restart)
                 case .direct(.peers(let peers)):
                     shared.voting.mailbox.post(.peers(peers))
                     tunnels?.post(.peers(peers))

@@ -89,6 +89,7 @@ final class ProcessState: Sendable {
                 identity: { (node.id, node.settings.text(.region)) },
                 uncommittedBytesMax: { node.memory.share(of: .keyspace) },
                 electionMilliseconds: { node.cluster.keyspaces.electionMilliseconds },
+                memory: { $0.read(node) },
                 scrubSeconds: { node.settings.integer(.scrubInterval) },
                 retention: { SnapshotRetention.current(node, diskUsedPercent: $0) },
                 takeShippedKeyspaces: { BackupThread.takeShippedKeyspaces(of: node) },
@@ -227,21 +228,21 @@ final class Stop: Sendable {
         case none, graceful, immediate
     }
 
-    private let request = Guarded<(kind: Request, reason: String)>((.none, ""))
+    private let request = Guarded<(kind: Request, reason: String, status: Int32)>((.none, "", ExitStatus.success))
     let wakeUp: WakeUp
 
     init() throws(SystemError) { wakeUp = try WakeUp() }
 
-    /// The first reason stays; a more urgent kind replaces a lesser one.
-    func ask(_ kind: Request, reason: String) {
+    /// The first reason and exit status stay; a more urgent kind replaces a lesser one.
+    func ask(_ kind: Request, reason: String, status: Int32 = ExitStatus.success) {
         request.withLock { request in
-            if request.kind == .none { request.reason = reason }
+            if request.kind == .none { request = (kind, reason, status) }
             if kind.rawValue > request.kind.rawValue { request.kind = kind }
         }
         wakeUp.signal()
     }
 
-    var current: (kind: Request, reason: String) { request.withLock { $0 } }
+    var current: (kind: Request, reason: String, status: Int32) { request.withLock { $0 } }
 }
 
 extension LoopCounters {

@@ -76,7 +76,7 @@ extension Runtime {
                     endLog()
                 }
                 operations.announceEnd(second?.reason ?? drain.reason, sinceMilliseconds: drain.sinceMilliseconds)
-                return second?.status ?? 0
+                return second?.status ?? request.status
             }
         }
     }
