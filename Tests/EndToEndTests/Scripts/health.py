@@ -341,6 +341,7 @@ def flush():
     assert "to be restored: 2" in paste(first, "data-flushed") and first.call("DBSIZE") == 0
     assert "--yes" in a2(f"undo flush -p {first.port}").stderr and first.call("DBSIZE") == 0
     assert a2(f"undo flush -p {first.port} --yes").returncode == 0 and second.call("MGET a b") == [b"1", b"2"]
+    until(lambda: "data-flushed" not in a2(f"status -p {first.port}").stdout)
     # A budget can be made again only once the members have forgotten the deleted one.
     until(lambda: first.call("QUOTASET stock 100 0") == b"OK")
     first.call("QUOTATAKE 1 stock AMOUNT 7"), first.call("FLUSHALL")

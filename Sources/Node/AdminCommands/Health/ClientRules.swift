@@ -175,11 +175,13 @@ let clientRules: [FindingRule] = [
     },
     FindingRule(
         code: "data-flushed", severity: .notice, isShared: true,
-        meaning: "In the last ten minutes, FLUSHALL or FLUSHDB has removed keys that the log can restore.",
+        meaning:
+            "In the last ten minutes, FLUSHALL or FLUSHDB has removed keys that the log can restore, and no undo has followed.",
         nextStep: "if that was a mistake, preview its undo, which changes nothing: a2 undo"
     ) { facts in
-        guard facts.disk.isDurable, let flushed = facts.node.health.flushMilliseconds.withLock({ $0 }),
-            case let age = facts.steadyMilliseconds - flushed, age < 600_000
+        guard facts.disk.isDurable, let flush = facts.node.health.lastFlush.withLock({ $0 }),
+            flush.undone == facts.node.cluster.records.current.fields[ClusterRecords.undoneField],
+            case let age = facts.steadyMilliseconds - flush.milliseconds, age < 600_000
         else { return [] }
         return [Observation(evidence: "a client has run FLUSHALL or FLUSHDB", ageMilliseconds: age)]
     },

@@ -61,7 +61,7 @@ let resourceRules: [FindingRule] = [
         nextStep: "check the CPU limit of its container, the load of its machine, and swapping. Do not replace the node"
     ) { facts in
         .when(
-            facts.recent.lateCount >= 2 && !facts.disk.diskIsSlow && facts.cluster.stall != .stuckDisk,
+            facts.recent.lateCount >= 2 && !facts.disk.diskIsSlow && facts.cluster.stall?.isOfDisk != true,
             "its process did not run for \(String(roughMilliseconds: facts.recent.lateMilliseconds)) of the last \(String(roughMilliseconds: facts.recent.milliseconds))"
         )
     },
@@ -100,9 +100,10 @@ let resourceRules: [FindingRule] = [
         let dataLimitBytes = MemoryShares.limitBytes(forData: facts.node.memory.dataBytes + waiting)
         let neededBytes = max(dataLimitBytes, facts.settings.memoryShares.processBytes + waiting)
         let amount = waiting > 0 ? ", and needs a memory-limit of at least \(neededBytes >> 20 + 2)mb" : ""
+        let votes = facts.keyspaces.contains { $0.status?.lacksMemory == true } ? " and casts no vote" : ""
         return .when(
             waiting > 0 || facts.node.memory.stallsPeers && facts.node.memberNodes.count > 1,
-            "it takes no data from its peers, with \(facts.memoryText)\(amount)")
+            "it takes no data from its peers\(votes), with \(facts.memoryText)\(amount)")
     },
     FindingRule(
         code: "index-too-large", severity: .critical,
@@ -207,7 +208,8 @@ let resourceRules: [FindingRule] = [
         let isSlow =
             facts.disk.diskIsSlow || facts.cluster.stall == .stuckDisk
             || facts.keyspaces.contains { $0.status?.isDiskStalled == true }
-        return .when(isSlow, "writes are waiting for its disk")
+        if isSlow { return [Observation(evidence: "writes are waiting for its disk")] }
+        return .when(facts.cluster.stall == .recentlyStuckDisk, "its disk was stuck a moment ago")
     },
     FindingRule(
         code: "files-damaged", severity: .critical,

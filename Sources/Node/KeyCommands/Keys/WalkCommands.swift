@@ -349,7 +349,8 @@ private final class FlushWalk: Walk {
     override func finish(_ call: inout Invocation) {
         if hasRemovedAny, !call.replaysPrimary {
             let now = call.node.process.steadyMilliseconds()
-            call.node.health.flushMilliseconds.withLock { $0 = now }
+            let undone = call.node.cluster.records.current.fields[ClusterRecords.undoneField]
+            call.node.health.lastFlush.withLock { $0 = (now, undone) }
         }
         call.reply.ok()
     }

@@ -20,8 +20,9 @@ public final class HealthMonitor: Sendable {
     public let history = Guarded(FindingHistory())
     public let bigKeys = BigKeys()
     public let conflicts = ConflictLog()
-    /// When a client's FLUSHALL or FLUSHDB last removed keys here, on the monotonic clock.
-    public let flushMilliseconds = Guarded<Int64?>(nil)
+    /// When a client's FLUSHALL or FLUSHDB last removed keys here, on the monotonic clock, and the value of
+    /// `ClusterRecords.undoneField` at that time.
+    public let lastFlush = Guarded<(milliseconds: Int64, undone: String?)?>(nil)
     /// The note of the node's latest crash. `summary` is set only during the first minutes of the run after that crash.
     public let crash = Guarded<(note: String, summary: String?)>(("", nil))
     /// The latest frame from a peer that could not be decoded, with its monotonic time. `write` is nil if the header is

@@ -7,6 +7,7 @@
 ///     backup-request     any new value asks each node for a full backup
 ///     restore            the backup that is being restored into the cluster
 ///     undo               the node through which an undo is writing
+///     undone             a new value for each finished undo of all keys
 ///     removed:NAME       for each secret that the machine of a removed node has, the digest of its rotation then
 import A2Base
 import A2CRDT
@@ -22,6 +23,7 @@ public struct ClusterRecords: Equatable, Sendable {
     public static let restoreField = "restore"
     /// The field that marks an undo as under way. Its value is the id of the node through which the undo writes.
     public static let undoField = "undo"
+    public static let undoneField = "undone"
     private static let removalPrefix = "removed:"
 
     public init(fields: [String: String] = [:]) { self.fields = fields }
@@ -79,7 +81,8 @@ public struct ClusterRecords: Equatable, Sendable {
         if let secret = Rotation.Secret.allCases.first(where: { $0.field == field }) {
             return records.rotation(of: secret) == nil ? "the rotation is malformed" : nil
         }
-        if [backupRequestField, restoreField, undoField].contains(field) || field.hasPrefix(removalPrefix) {
+        if [backupRequestField, restoreField, undoField, undoneField].contains(field) || field.hasPrefix(removalPrefix)
+        {
             let texts = Array((field + value).utf8)
             return texts.count <= 512 && texts.allSatisfy { $0 >= 0x20 } ? nil : "the text is too long, or not one line"
         }

@@ -101,6 +101,11 @@ struct UndoTarget {
         _ = try connection.call("WAIT", try connection.info("a2")["a2_peers_up"] ?? "0", "1000")
     }
 
+    /// Lets the members stop advising an undo of their last flush. A node of release 0.12 refuses the record.
+    func noteUndoOfAllKeys() throws {
+        _ = try connection.call("A2.RECORDS", "SET", ClusterRecords.undoneField, "\(SystemClock.wallMilliseconds)")
+    }
+
     /// Waits up to ten seconds each for the node's log, if it can write one, and for the reachable peers; with spread
     /// data, for the other copies. Returns how many peers have confirmed, and out of how many.
     func confirmations() throws -> (confirmed: Int, peers: Int) {

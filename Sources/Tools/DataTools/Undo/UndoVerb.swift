@@ -241,6 +241,7 @@ public enum UndoVerb {
         } else {
             try write(plan, target, &report)
         }
+        if !tool.isPreview, past.keys.pattern == Array("*".utf8) { try target.noteUndoOfAllKeys() }
         let isComplete = plan.tallies[.tooLarge] == nil && (past.absent.isEmpty || tool.has("partial"))
         return isComplete ? ExitStatus.success : ExitStatus.negative
     }
