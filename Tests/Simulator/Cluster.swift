@@ -419,6 +419,7 @@ public final class Cluster {
                 case .direct, .noteMemberAway, .keepRuns, .noteRuns: break
                 case .writeFormatLevel(let level): node.core.node.backlog.formatLevel = level
                 case .enterTunnel, .serveTunnel: fail("only whole nodes have tunnels")
+                case .exitForRestart: break
                 case .noteMetersBooked: slots[index].disk?.hasBookedMeters = true
                 case .keepHome: slots[index].disk?.isCopy = false
                 case .log(let severity, let text):

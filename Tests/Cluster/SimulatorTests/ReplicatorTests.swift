@@ -88,7 +88,7 @@ final class Desk {
                 case .keepMembers: hasKeptMembers = true
                 case .keepReplica(let own, let isUnsure): names.append((own.replica, isUnsure))
                 case .keepHome: isAtHome = true
-                case .syncLog, .noteMetersBooked, .direct, .writeFormatLevel: break
+                case .syncLog, .noteMetersBooked, .exitForRestart, .direct, .writeFormatLevel: break
                 case .keepCluster(let cluster): loading.append(cluster.isLoading)
                 case .noteResumePoints, .readLog, .endLogRead, .noteMemberAway, .keepRuns, .noteRuns, .enterTunnel,
                     .serveTunnel:

@@ -49,7 +49,7 @@ import Testing
         for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
     }
 
-    @Test("Random scenarios keep the guarantees", arguments: Search.seeds(count: 12))
+    @Test("Random scenarios keep the guarantees", arguments: Search.seeds(count: Scenario.turnCount))
     func random(seed: UInt64) {
         if Search.seed != nil, Search.runs == nil { endProcessOnHang() }
         _ = Self.runRandomScenario(seed: seed)
@@ -65,6 +65,7 @@ import Testing
         "own-writes": Mutations().adding(Faults.assumesOwnWrites),
         "last-copy": Mutations().adding(ReplicatorFaults.leavesUncovered),
         "ready-voter": Mutations().adding(ConsensusFaults.skipsRegaining),
+        "short-ack": Mutations().adding(ReplicatorFaults.acceptsShortAcknowledgement),
         "lease": Mutations().adding(ServerFaults.leaseFollowsAnyClock),
     ]
 
@@ -101,6 +102,14 @@ import Testing
         guard let wanted = symptom(scenario, seed) else { return }
         let smallest = scenario.shrunk(seed: seed) { symptom($0, $1) == wanted }
         Issue.record("\(smallest.scenario).run(seed: \(smallest.seed))")
+    }
+
+    @Test("Any run of consecutive seeds has each workload under a fault, and most of them are short") func turns() {
+        let scenarios = (0..<Scenario.turnCount).map { Scenario(randomFrom: UInt64(5000 + $0)) }
+        let names = Set((0..<1000).flatMap { Scenario(randomFrom: $0).clients.map(\.name) })
+        #expect(Set(scenarios.flatMap { $0.clients.map(\.name) }) == names)
+        #expect(scenarios.allSatisfy { !$0.faults.isEmpty })
+        #expect(scenarios.count { $0.faults.count > 3 } <= 1)
     }
 
     @Test("Shrinking keeps only what a failure needs") func shrinking() {

@@ -202,6 +202,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
 
     private func hasEnoughCopies(of partition: Int, upTo position: UInt64, for purpose: QuorumRound.Purpose) -> Bool {
         let isSynchronous = node.backlog.log?.isSynchronous.load(ordering: .relaxed) == true
+        let position = faults.contains(.acceptsShortAcknowledgement) ? position - min(position, 200) : position
         func hasWrite(_ holder: UInt8) -> Bool {
             holder == nodeID
                 ? network.holdings.own[partition].takesClients

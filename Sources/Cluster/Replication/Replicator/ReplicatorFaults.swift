@@ -118,6 +118,8 @@ public struct ReplicatorFaults: OptionSet, Sendable {
     public static let ignoresRuns = ReplicatorFaults(rawValue: 1 << 29)
     /// A node leaves although no loaded member has its data.
     public static let leavesUncovered = ReplicatorFaults(rawValue: 1 << 30)
+    /// A peer's acknowledgement counts for a quorum write although it ends 200 bytes before that write does.
+    public static let acceptsShortAcknowledgement = ReplicatorFaults(rawValue: 1 << 31)
 }
 
 extension Replicator {

@@ -1,7 +1,8 @@
 /// Draws everything about a scenario from a seed, and reduces one that fails.
 ///
-/// Each run has a random subset of the workloads and of the faults. With all of them at once, the frequent ones would
-/// keep the rare ones from ever happening twice in a row.
+/// Most runs are short: one or two workloads under one or two faults. The seeds take the workloads in turn, so that a
+/// few minutes judge them all. One seed of each round is long, with a random subset of the workloads and of the faults.
+/// With all of them at once, the frequent ones would keep the rare ones from ever happening twice in a row.
 import A2Base
 
 private struct Dice {
@@ -21,34 +22,87 @@ private struct Dice {
 }
 
 extension Scenario {
+    /// The workloads, each with the faults that are most likely to break its promise.
+    private static let turns: [(workload: Clients, tellingFaults: [Fault])] = [
+        (.quorum, [.lossyNode]), (.linearizable, []), (.sessions(.local), []), (.ledger, []),
+        (.readiness, Fault.halfFailures), (.queue(.local), []), (.counters, [.olderCopy, .rollback]),
+        (.accounts(.local), []), (.visibility, [.split, .overlappingSplit, .regionIsolation, .regionLoss]),
+        (.leases, Fault.clocks), (.search(.local), []), (.watch, []), (.quotas, []), (.conversions, []), (.mixed, []),
+        (.bulk, []), (.migration, []), (.backups, []),
+    ]
+
+    /// This many consecutive seeds have each workload, and one long scenario.
+    static let turnCount = turns.count + 1
+
     init(randomFrom seed: UInt64) {
         var dice = Dice(seed: seed)
+        let turn = Int(seed % UInt64(Self.turnCount))
+        if turn < Self.turns.count {
+            // Every other round has the telling faults.
+            let isTelling = (seed / UInt64(Self.turnCount)).isMultiple(of: 2)
+            self = Self.short(Self.turns[turn].workload, isTelling ? Self.turns[turn].tellingFaults : [], &dice)
+        } else {
+            self = Self.long(&dice)
+        }
+        if clients.contains(.backups) {
+            layout.options.append("backup-log-seconds=\(dice.pick([1, 4]))")
+            if !has(.undo), dice.chance(percent: 50) { layout.options.append("snapshot-keep-hours=24") }
+        }
+        // With the default lease, no absence of a run is long enough for a takeover.
+        if clients.contains(.quotas), dice.chance(percent: 50) { layout.options.append("quota-isolation=4") }
+    }
+
+    /// A scenario without clients.
+    private init(_ dice: inout Dice, drawingFaults draw: (inout Scenario, inout Dice) -> Void) {
         self.init(
             layout: Self.layout(&dice), clients: [], faults: [], thinkMilliseconds: dice.pick([15, 100, 100, 300]))
-        drawFaults(&dice)
-        fitLayoutToFaults(&dice)
-        if mayLoseMember, dice.chance(percent: 20) { loseMember() }
+        draw(&self, &dice)
         layout.readsNextFormat = has(.upgrade)
         if has(.rotation) { layout.hasSecret = true }
         if has(.undo) { layout.options.append("snapshot-keep-hours=24") }
-        drawClients(&dice)
-        if Fault.clocks.contains(where: has), layout.hasKeyspace, layout.regions.reduce(0, +) > 2,
-            !clients.contains(.leases)
-        {
-            clients.append(.leases)
+    }
+
+    /// Draws layouts and faults until the workload can run under them.
+    private static func short(_ workload: Clients, _ tellingFaults: [Fault], _ dice: inout Dice) -> Scenario {
+        while true {
+            var scenario = Scenario(&dice) { scenario, dice in
+                scenario.drawShortFaults(tellingFaults, isInTurn: workload == .readiness, &dice)
+                scenario.fitLayoutToFaults(&dice)
+                if tellingFaults.isEmpty, scenario.mayLoseMember, dice.chance(percent: 15) { scenario.loseMember() }
+            }
+            let choices = scenario.possibleClients(converts: workload == .conversions, &dice)
+            let own = choices.filter { $0.name == workload.name }
+            // The telling faults are those that set one node apart from two others.
+            guard !own.isEmpty, tellingFaults.isEmpty || scenario.layout.regions[0] > 2 else { continue }
+            // Spread data sends the writes and reads of a key to one node, which hides a missing copy.
+            if workload == .quorum, !tellingFaults.isEmpty, scenario.layout.copies != nil { continue }
+            scenario.clients = [dice.pick(own)]
+            // Eviction needs the bulk of data.
+            let second = scenario.layout.evictionPolicy == nil ? dice.pick(choices) : .bulk
+            if !scenario.clients.contains(second), scenario.layout.evictionPolicy != nil || dice.chance(percent: 40) {
+                scenario.clients.append(second)
+            }
+            if !tellingFaults.isEmpty, workload == .quorum { scenario.thinkMilliseconds = 15 }
+            return scenario
         }
-        let telling: [(workload: Clients, faults: [Fault])] = [
-            (.counters, [.olderCopy, .rollback]),
-            (.visibility, [.split, .overlappingSplit, .regionIsolation, .regionLoss]),
-        ]
-        for (workload, faults) in telling where faults.contains(where: has) && keepsCRDTKeys {
-            if !clients.contains(workload) { clients.append(workload) }
+    }
+
+    private static func long(_ dice: inout Dice) -> Scenario {
+        var scenario = Scenario(&dice) { scenario, dice in
+            scenario.drawLongFaults(&dice)
+            scenario.fitLayoutToFaults(&dice)
+            if scenario.mayLoseMember, dice.chance(percent: 20) { scenario.loseMember() }
         }
+        let choices = scenario.possibleClients(converts: dice.chance(percent: 35), &dice)
+        var drawn = choices.filter { [.conversions, .readiness].contains($0) } + dice.subset(of: choices, percent: 25)
+        if scenario.layout.evictionPolicy != nil { drawn.append(.bulk) }
+        for (workload, faults) in turns where faults.contains(where: scenario.has) && choices.contains(workload) {
+            drawn.append(workload)
+        }
+        for workload in drawn where !scenario.clients.contains(workload) { scenario.clients.append(workload) }
         // Busy clients of many workloads would make one run cost as much as ten others.
-        if clients.count * layout.regions.reduce(0, +) > 12 { thinkMilliseconds = 300 }
-        if keepsCRDTKeys { clients.append(.readiness) }
-        // With the default lease, no absence of a run is long enough for a takeover.
-        if clients.contains(.quotas), dice.chance(percent: 50) { layout.options.append("quota-isolation=4") }
+        if scenario.clients.count * scenario.layout.regions.reduce(0, +) > 12 { scenario.thinkMilliseconds = 300 }
+        return scenario
     }
 
     func has(_ fault: Fault) -> Bool { faults.joined().contains { $0.fault == fault } }
@@ -97,8 +151,34 @@ extension Scenario {
         return layout
     }
 
+    /// One fault, which is one of `telling` unless that is empty, and often a second one during or after it.
+    private mutating func drawShortFaults(_ telling: [Fault], isInTurn: Bool, _ dice: inout Dice) {
+        let all = Fault.allCases.filter { $0 != .lose }
+        let first = dice.pick(isInTurn ? Fault.halfFailures : telling.isEmpty ? all : telling)
+        if isInTurn || Fault.halfFailures.contains(first) && telling.isEmpty && dice.chance(percent: 20) {
+            faults = [[Incident(first, at: .eachInTurn, milliseconds: dice.pick([3000, 3000, 6000]))]]
+            return
+        }
+        let ids = Array(1...layout.regions.reduce(0, +))
+        func incident(_ fault: Fault) -> Incident {
+            Incident(fault, at: .node(dice.pick(ids)), milliseconds: dice.pick(Incident.usualMilliseconds))
+        }
+        faults = [[telling.isEmpty ? incident(first) : Incident(first, at: .node(1), milliseconds: 15_000)]]
+        guard dice.chance(percent: 60) else { return }
+        if Fault.exclusive.contains(first) || dice.chance(percent: 30) {
+            faults.append([incident(dice.pick(all))])
+        } else if dice.chance(percent: 40) {
+            let milliseconds = dice.pick(Incident.usualMilliseconds)
+            faults[0].append(Incident(dice.pick(Fault.strikes), at: .probe, milliseconds: milliseconds))
+        } else {
+            // Two wrong clocks can confirm each other, which a2-replication(7) leaves to the operator.
+            let others = Fault.transient.filter { !Fault.clocks.contains($0) || !Fault.clocks.contains(first) }
+            faults[0].append(incident(dice.pick(others)))
+        }
+    }
+
     /// A fifth of the scenarios have only orderly steps, under which no client may notice anything.
-    private mutating func drawFaults(_ dice: inout Dice) {
+    private mutating func drawLongFaults(_ dice: inout Dice) {
         let isOrderly = dice.chance(percent: 20)
         let first = dice.subset(
             of: isOrderly ? Fault.orderly : Fault.allCases.filter { $0 != .lose }, percent: isOrderly ? 40 : 15)
@@ -162,32 +242,30 @@ extension Scenario {
             }
     }
 
-    private mutating func drawClients(_ dice: inout Dice) {
+    /// The workloads that can run under this layout and these faults. With `converts`, they include the conversions,
+    /// if those can, and the workloads on converted keys.
+    private func possibleClients(converts wantsConversions: Bool, _ dice: inout Dice) -> [Clients] {
         let nodeCount = layout.regions.reduce(0, +)
         // A conversion needs every member, and its keyspace a quorum.
         let keepsQuorum = nodeCount > 2 || !Fault.diskLosses.contains(where: has)
-        let converts = keepsCRDTKeys && !has(.lose) && keepsQuorum && dice.chance(percent: 35)
+        let converts = wantsConversions && keepsCRDTKeys && !has(.lose) && keepsQuorum
         var services = (keepsCRDTKeys ? [layout.crdtService] : []) + (layout.hasKeyspace ? [.strong] : [])
         if converts { services.append(.converted) }
         var choices: [Clients] =
             [.bulk] + services.flatMap { [.sessions($0), .queue($0), .accounts($0), .accounts($0)] }
+        if converts { choices.append(.conversions) }
         if layout.hasKeyspace { choices += [.linearizable, .watch] + (nodeCount > 2 ? [.leases] : []) }
-        if keepsCRDTKeys { choices += [.mixed, .quotas, .counters, .visibility] }
+        if keepsCRDTKeys { choices += [.mixed, .quotas, .counters, .visibility, .readiness, .backups] }
         // Some keys of the ledger workload have a TTL, so any eviction policy could remove them.
         if layout.evictionPolicy == nil { choices.append(.ledger) }
-        if keepsCRDTKeys, layout.copies == 3, layout.fsync == "always" { choices.append(.quorum) }
+        if keepsCRDTKeys, (layout.copies ?? layout.regions[0]) >= 3, layout.fsync == "always" {
+            choices.append(.quorum)
+        }
         if keepsCRDTKeys, !has(.lose), layout.fsync == "always" { choices.append(.migration) }
         // With spread data, a query of strong keys would need the homes too.
         let searched = services.filter { $0 != .converted && ($0 != .strong || layout.copies == nil) }
         if !searched.isEmpty { choices.append(.search(dice.pick(searched))) }
-        clients = converts ? [.conversions] : []
-        let drawn = dice.subset(of: choices, percent: 25) + (layout.evictionPolicy == nil ? [] : [.bulk])
-        for workload in drawn where !clients.contains(workload) { clients.append(workload) }
-        if keepsCRDTKeys, dice.chance(percent: 35) {
-            clients.append(.backups)
-            layout.options.append("backup-log-seconds=\(dice.pick([1, 4]))")
-            if !has(.undo), dice.chance(percent: 50) { layout.options.append("snapshot-keep-hours=24") }
-        }
+        return choices
     }
 
     // MARK: Coverage
@@ -202,8 +280,8 @@ extension Scenario {
         ]
         var incidents = faults.joined().map { $0.target == .probe ? "strike" : "\($0.fault)" }
         if faults.joined().contains(where: { $0.milliseconds > 60_000 }) { incidents.append("minutes") }
-        let workloads = clients.map { String("\($0)".prefix { $0 != "(" }) }
-        return Set(traits.filter(\.value).keys + incidents + workloads).sorted()
+        if faults.joined().contains(where: { $0.target == .eachInTurn }) { incidents.append("in turn") }
+        return Set(traits.filter(\.value).keys + incidents + clients.map(\.name)).sorted()
     }
 
     var featurePairs: [String] {

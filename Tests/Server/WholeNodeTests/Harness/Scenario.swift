@@ -13,6 +13,9 @@ struct Scenario: Sendable {
         /// The clients of `a2 bench linearizable`.
         case linearizable
         case counters, visibility, readiness, watch, leases, quotas, conversions, mixed, bulk, migration, backups
+
+        /// The name of the workload, without its service.
+        var name: String { String("\(self)".prefix { $0 != "(" }) }
     }
 
     var layout: Layout
@@ -40,6 +43,9 @@ struct Scenario: Sendable {
         }
         var threads: [() -> Void] = []
         for incident in group {
+            if incident.target == .eachInTurn {
+                cluster.injectInTurn(incident.fault, milliseconds: incident.milliseconds)
+            }
             guard case .node(let id) = incident.target else { continue }
             threads.append(
                 cluster.concurrently { cluster.inject(incident.fault, node: id, milliseconds: incident.milliseconds) })

@@ -13,6 +13,8 @@ final class QuorumWorkload: ClientWorkload {
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
         let client = judgedClient(.quorum, at: node)
+        let reader = judgedClient(.quorum, at: node)
+        var lastRead: Int?
         return [
             { [self] in
                 lastElement += 1
@@ -22,14 +24,20 @@ final class QuorumWorkload: ClientWorkload {
                 }
                 guard let known = acknowledged[node.region] else { return }
                 read(cluster.pick(Array(known.suffix(cluster.pick([3, 100])))), client)
-            }
+            },
+            // A missing copy shows only until the write has arrived after all, so this client reads each at once.
+            { [self] in
+                for _ in 0..<100 where acknowledged[node.region]?.last == lastRead { cluster.pass(milliseconds: 2) }
+                lastRead = acknowledged[node.region]?.last
+                read(lastRead, reader)
+            },
         ]
     }
 
     private func arguments(_ element: Int) -> String { "quorum:\(element % 16) \(element)" }
 
-    private func read(_ element: Int, _ client: JudgedClient) {
-        guard let reply = client.call("SISMEMBER \(arguments(element))") else { return }
+    private func read(_ element: Int?, _ client: JudgedClient) {
+        guard let reply = client.call("SISMEMBER \(arguments(element ?? 0))"), let element else { return }
         readCount += 1
         cluster.expect(reply == .integer(1), "a quorum read misses \(arguments(element))")
     }
