@@ -7,7 +7,7 @@ public enum Version {
     /// Nil in a release build. It has no comma or colon, so that it can be a value of INFO.
     public static var slowBuildNotice: String? {
         #if DEBUG
-            "unoptimized and many times slower than the product; build that with swift build -c release"
+            "unoptimized and many times slower than the product; build that with swift build -c release --product a2"
         #else
             nil
         #endif
@@ -26,6 +26,7 @@ public enum ExitStatus {
     public static let corruptData: Int32 = 5
     public static let configuration: Int32 = 6
     public static let internalError: Int32 = 70
+    public static let restart: Int32 = 75
 }
 
 extension ExitStatus {
@@ -39,5 +40,6 @@ extension ExitStatus {
         (corruptData, "Data is corrupt."),
         (configuration, "Invalid configuration."),
         (internalError, "Internal error. Please report it."),
+        (restart, "The node has stopped in order to be started again."),
     ]
 }

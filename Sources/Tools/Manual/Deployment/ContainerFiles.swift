@@ -4,7 +4,7 @@ import A2Options
 public enum ContainerFiles {
     public static func dockerfile(for debian: DebianRelease) -> String {
         #"""
-        # Next to a binary from `swift build -c release --static-swift-stdlib`:  docker build -t a2:\#(Version.number) .
+        # Next to a binary from `swift build -c release --product a2 --static-swift-stdlib`:  docker build -t a2:\#(Version.number) .
         # The binary must be built on this release of Debian. `a2 generate dockerfile` names the release of its own binary.
         FROM debian:\#(debian.number)-slim
         # Versions are not pinned, so that each build gets Debian's security updates.
