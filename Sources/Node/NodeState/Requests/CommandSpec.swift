@@ -233,6 +233,8 @@ public struct CommandSpec: Sendable {
     /// Exactly one key at a fixed position: the common case, executed without bookkeeping. Stored, because calling a
     /// getter from another module copies the whole row.
     public let hasSingleKey: Bool
+    /// All arguments are keys, and each is treated by itself, as by DEL. A call with one can then take the fast path.
+    public let isKeyList: Bool
     public let reach: CommandReach
     public let claims: ClaimRule
     /// Stored, like `hasSingleKey`, because a getter would copy the whole row; see `ClaimRule.argumentCountMin`.
@@ -308,6 +310,7 @@ public struct CommandSpec: Sendable {
         lastKey = fixed.last?.last ?? 0
         keyStep = fixed.last?.step ?? 0
         hasSingleKey = firstKey > 0 && firstKey == lastKey && flags.isDisjoint(with: [.movableKeys, .copiesElements])
+        isKeyList = if case .split(.sum, step: 1) = self.spread { true } else { false }
         self.claims = claims ?? ClaimRule(implying: flags, keys: keys)
         claimingArgumentCountMin = self.claims.argumentCountMin(firstKey: firstKey)
         self.arguments = arguments

@@ -134,8 +134,8 @@ struct Batch: ~Copyable {
         prepared[index] = Prepared(
             command: command, firstArgument: range.lowerBound, argumentCount: range.count, end: end, hash: 0,
             partition: -1)
-        guard let command, command.pointee.hasSingleKey, command.pointee.accepts(argumentCount: range.count),
-            !command.pointee.isContainer
+        guard let command, command.pointee.hasSingleKey || command.pointee.isKeyList && range.count == 2,
+            command.pointee.accepts(argumentCount: range.count), !command.pointee.isContainer
         else { return }
         let position = range.lowerBound + command.pointee.firstKey
         if connection.pointee.arguments[position].block >= 0 { return }
