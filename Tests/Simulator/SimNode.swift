@@ -335,7 +335,7 @@ public final class SimNode {
         var keys: [DatabaseKey] = []
         var packs: [(key: DatabaseKey, range: ClosedRange<Stamp>)] = []
         records.withView { bytes in
-            var reader = ByteReader(bytes)
+            var reader = ByteReader(bytes.withoutDeletions)
             while !reader.isAtEnd {
                 guard let record = RecordCodec.decode(&reader) else {
                     failures.append("node \(replica) wrote a record that nobody can read")

@@ -42,7 +42,8 @@ public struct Conflict: Sendable, CustomStringConvertible {
     }
 
     public static let all: [Conflict] =
-        values + counters + patches + removals + deadlines + wholeKeys + transactions + collections + documents
+        values + counters + patches + removals + deletions + deadlines + wholeKeys + transactions + collections
+        + documents
 
     // Two deadlines in Unix milliseconds, both so far ahead that no test reaches them.
     static let soon = "4000000000000"
@@ -134,7 +135,8 @@ public struct Conflict: Sendable, CustomStringConvertible {
         Conflict(
             "APPEND ‖ SET: what was not seen goes with what it was part of", before: ["SET k old"],
             ["1 APPEND k x", "2 SET k new"], shows: ["GET k": "new"]),
-        Conflict("APPEND ‖ DEL", before: ["SET k old"], ["1 APPEND k x", "2 DEL k"], shows: ["GET k": "x"]),
+        Conflict("APPEND ‖ DEL", before: ["SET k old"], ["1 APPEND k x", "2 DEL k"], shows: ["EXISTS k": "0"]),
+        Conflict("DEL ‖ APPEND", before: ["SET k old"], ["2 DEL k", "1 APPEND k x"], shows: ["GET k": "x"]),
         Conflict(
             "BITFIELD ‖ BITFIELD", before: ["SET k AAAA"], ["1 BITFIELD k SET u8 0 66", "2 BITFIELD k SET u8 #3 67"],
             shows: ["GET k": "BAAC"]),
@@ -143,16 +145,17 @@ public struct Conflict: Sendable, CustomStringConvertible {
     ]
 
     private static let removals = [
-        Conflict("U4: SET ‖ DEL", before: ["SET k old"], ["1 SET k new", "2 DEL k"], shows: ["GET k": "new"]),
+        Conflict("U4: SET ‖ DEL", before: ["SET k old"], ["1 SET k new", "2 DEL k"], shows: ["EXISTS k": "0"]),
+        Conflict("DEL ‖ SET", before: ["SET k old"], ["2 DEL k", "1 SET k new"], shows: ["GET k": "new"]),
         Conflict(
             "U4 by UNLINK and GETDEL", before: ["MSET k old l old"],
-            ["1 SET k new", "2 UNLINK k", "2 GETDEL l", "1 SET l new"], shows: ["GET k": "new", "GET l": "new"]),
+            ["1 SET k new", "2 UNLINK k", "2 GETDEL l", "1 SET l new"], shows: ["EXISTS k": "0", "GET l": "new"]),
         Conflict("DEL ‖ DEL", before: ["SET k old"], ["1 DEL k", "2 DEL k"], shows: ["EXISTS k": "0"]),
         Conflict(
             "DEL and SET while others lag", before: ["SET k old"], ["1 DEL k", "1 SET k new", "2 GET k"],
             shows: ["GET k": "new"]),
         Conflict(
-            "DEL ‖ DEL and SET", before: ["SET k old"], ["1 DEL k", "1 SET k new", "2 DEL k"], shows: ["GET k": "new"]),
+            "DEL ‖ DEL and SET", before: ["SET k old"], ["1 DEL k", "1 SET k new", "2 DEL k"], shows: ["EXISTS k": "0"]),
         Conflict(
             "FLUSHALL ‖ a new key, a new value, an increment", before: ["MSET k old l 10"],
             ["1 FLUSHALL", "2 SET k new", "2 INCRBY l 5"], shows: ["GET k": "new", "GET l": "5"], isAlone: true),
@@ -160,6 +163,36 @@ public struct Conflict: Sendable, CustomStringConvertible {
             "FLUSHDB ‖ FLUSHALL", before: ["MSET k old l 10"], ["1 FLUSHDB", "2 FLUSHALL", "2 SET l 1"],
             shows: ["EXISTS k": "0", "GET l": "1"], isAlone: true),
     ]
+
+    /// Deletions of what has not arrived. In each row, `k` is overruled and `l` is not, or the name says otherwise.
+    private static let deletions = [
+        Conflict("SET ‖ DEL of a missing key", ["1 SET k a", "2 DEL k l", "1 SET l a"], shows: onlyL("a")),
+        Conflict("SET ‖ DEL ‖ SET", ["1 MSET k a l a", "2 DEL k l", "3 SET l b"], shows: onlyL("b")),
+        Conflict(
+            "The changes go with an overruled SET", ["1 SET k 1", "1 INCR l", "2 DEL k l", "1 INCR k", "1 APPEND k 0"],
+            shows: onlyL("1")),
+        Conflict(
+            "An APPEND to an overruled SET does not cost the later SET",
+            ["1 SET l a", "2 DEL l", "2 SET l b", "1 APPEND l x"], shows: onlyL("b")),
+        Conflict(
+            "A removal of the later SET does not uncover the overruled one",
+            ["1 SET k a", "2 DEL k", "2 SET k b", "2 GETDEL k"], shows: ["EXISTS k": "0"]),
+        Conflict("RPUSH ‖ DEL of a missing key", ["1 RPUSH l job", "2 DEL l"], shows: ["LRANGE l 0 -1": "job"]),
+        Conflict(
+            "An overruled SET uncovers a list", ["3 RPUSH l job", "1 SET l a", "2 DEL l"],
+            shows: ["LRANGE l 0 -1": "job"]),
+        Conflict(
+            "A DEL after a read removes only what it has read", before: ["MSET k old l old"],
+            ["1 MSET k a l a", "2 MULTI", "2 GET l", "2 DEL k l", "2 EXEC"], shows: onlyL("a")),
+        Conflict("SET ‖ GETDEL", before: ["SET l old"], ["1 SET l a", "2 GETDEL l"], shows: onlyL("a")),
+        Conflict("SET ‖ DELIFEQ", before: ["SET l old"], ["1 SET l a", "2 DELIFEQ l old"], shows: onlyL("a")),
+        Conflict("SET ‖ a past deadline", before: ["SET l old"], ["1 SET l a", "2 PEXPIREAT l 1"], shows: onlyL("a")),
+        Conflict(
+            "SET ‖ FLUSHDB of no keys", ["1 SET k a", "2 FLUSHDB", "1 SET l a"], shows: onlyL("a"), isAlone: true),
+        Conflict("SET ‖ FLUSHALL", ["1 SET k a", "1 INCR l", "2 FLUSHALL"], shows: onlyL("1"), isAlone: true),
+    ]
+
+    private static func onlyL(_ value: String) -> [String: String] { ["EXISTS k": "0", "GET l": value] }
 
     private static let deadlines = [
         Conflict(

@@ -39,6 +39,7 @@ public final class Node: Sendable {
     public let health = HealthMonitor()
     public let parked = ParkedPartitions()
     public let quarantine = Quarantine()
+    public let deletions = DeletionPolicy()
 
     private let gates = Guarded(WriteGates())
     /// The latest status of the write-ahead log and the snapshots.
@@ -66,8 +67,13 @@ public final class Node: Sendable {
         clientEvents = ClientEvents(loopCount: identity.loopCount)
         listeners = Listeners(partitions, clientEvents)
         configuration = NodeConfiguration(settings, databaseCount: databaseCount)
+        for index in 0..<partitions.count { partitions[index].pointee.adopt(deletions) }
         adopt(settings)
     }
+
+    /// Whether the cluster's format level lets a client's deletion overrule writes that have not arrived.
+    @inline(__always)
+    public var declaresDeletions: Bool { backlog.formatLevel >= .fourth }
 
     /// The number of databases, not counting the system databases.
     public var clientDatabaseCount: Int { min(databaseCount, Limits.databasesMax) }
@@ -270,6 +276,8 @@ public final class Node: Sendable {
         users.adopt(settings)
         quotas.waitMilliseconds.store(Int64(settings.integer(.quotaWait)), ordering: .relaxed)
         memory.adopt(settings)
+        deletions.adopt(
+            prefixes: settings.list(.deletionWins).map { Array($0.utf8) }, bytesMax: memory.share(of: .deletions))
         scripts.adopt(settings, statistics.tickRate)
         listeners.adopt(settings)
         configuration.streams.adopt(settings)

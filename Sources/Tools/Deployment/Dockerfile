@@ -1,4 +1,4 @@
-# Next to a binary from `swift build -c release --static-swift-stdlib`:  docker build -t a2:0.12.0 .
+# Next to a binary from `swift build -c release --product a2 --static-swift-stdlib`:  docker build -t a2:0.12.0 .
 # The binary must be built on this release of Debian. `a2 generate dockerfile` names the release of its own binary.
 FROM debian:13-slim
 # Versions are not pinned, so that each build gets Debian's security updates.

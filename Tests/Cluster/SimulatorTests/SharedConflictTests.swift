@@ -1,5 +1,8 @@
 /// The conflict table on the core alone, frame by frame, at two nodes and at three.
+import A2Backlog
 import A2Base
+import A2NodeState
+import A2PeerWire
 import A2RESP
 import A2TestSupport
 import Testing
@@ -24,6 +27,7 @@ import Testing
 
     private func shown(_ row: Conflict, size: Int, isSettled: Bool) -> [String] {
         var regions = Regions(size)
+        for node in regions.simulation.nodes { node.node.backlog.formatLevel = .released }
         for command in row.before { regions.run(0, command) }
         regions.synchronize()
         if isSettled { regions.settle() }

@@ -240,13 +240,13 @@ struct DamageTests {
         let identity = try #require(small.disk.bytes(of: path))
         var later = ByteBuffer()
         later.append(Array(identity.prefix(8)))
-        later.append(littleEndian: UInt32(7))
+        later.append(littleEndian: UInt32(8))
         later.append(littleEndian: later.view.crc)
         small.disk.setBytes(later.array + Array(identity.dropFirst(16)), of: path)
         let directory = try DataDirectory(Self.path, on: small.disk, for: .reading)
         let error = #expect(throws: StorageError.self) { try IdentityFile.read(from: directory) }
-        #expect(error?.kind == .unknownVersion(found: 7, known: 5))
-        for text in ["level 6", "version 7", "level 4", "version 5"] {
+        #expect(error?.kind == .unknownVersion(found: 8, known: 6))
+        for text in ["level 7", "version 8", "level 5", "version 6"] {
             #expect(error?.description.contains(text) == true, "\(text)")
         }
         small.disk.setBytes(small.disk.bytes(of: Self.path + "/MANIFEST"), of: path)

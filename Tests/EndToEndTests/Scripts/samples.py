@@ -36,6 +36,9 @@ DOCUMENT_ROUNDS = [
      ["JSON.SET K:document $.o.y 2", "JSON.SET K:document $.list[1] {}", "JSON.DEL K:document $.list[2]", "JSON.ARRAPPEND K:whole $ 3"]),
 ]
 DOCUMENT_READS = ["JSON.GET K:document", "JSON.GET K:whole", "FT._LIST"]
+# Level 4 has added the deletions that overrule a SET, also those that only a snapshot remembers.
+DELETION_ROUNDS = [(["SET K:stale a"], ["DEL K:stale K:absent"]), (["SET K:outdated a"], ["DEL K:outdated"])]
+DELETION_READS = ["EXISTS K:stale", "EXISTS K:outdated"]
 STRONG_READS = ["A2.GET strong:lock", "LRANGE strong:jobs 0 -1", "HGET strong:hash f"]
 
 
@@ -139,9 +142,9 @@ def record():
     first, second, _ = nodes
     tag = write_common_data(nodes)
     level = dict(zip(*[iter(first.call("A2.FORMAT")[0])] * 2))[b"level-max"]
-    rounds = [[older + newer for older, newer in zip(*pair)] for pair in zip(ROUNDS, DOCUMENT_ROUNDS)]
+    rounds = [[sum(parts, []) for parts in zip(*sides)] for sides in zip(ROUNDS, DOCUMENT_ROUNDS, DELETION_ROUNDS)]
     expected = {"tag": tag, "strong": write_conflicts(nodes, rounds, tag)}
-    expected["stored"] = answers(second, READS + DOCUMENT_READS, tag)
+    expected["stored"] = answers(second, READS + DOCUMENT_READS + DELETION_READS, tag)
     stop(second)
     folder = TESTS / f"Samples/level-{level}"
     folder.mkdir(exist_ok=True)
@@ -150,7 +153,7 @@ def record():
     recorders[1].links.clear()
     second.start()
     set_links(first, second, "UP"), agree(first, second)
-    expected["merged"] = answers(second, READS + DOCUMENT_READS, tag)
+    expected["merged"] = answers(second, READS + DOCUMENT_READS + DELETION_READS, tag)
     perform(first, ["A2.SYNC 2"])
     until(lambda: b"a2_digest_rounds:0" not in first.call("INFO a2"))
     time.sleep(1)

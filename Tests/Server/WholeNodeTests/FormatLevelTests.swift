@@ -5,15 +5,6 @@ import A2Simulator
 import A2TestSupport
 import Testing
 
-private enum Release { case present, next }
-
-extension SimulatedNode {
-    /// Sets the release that the node runs from its next start on.
-    fileprivate func install(_ release: Release) {
-        machine.environment["A2TEST_NEXT_RELEASE"] = release == .next ? "1" : nil
-    }
-}
-
 extension SimulatedCluster {
     fileprivate func install(_ release: Release, on ids: Int...) {
         for id in ids { restart(self[id]) { self[id].install(release) } }
@@ -23,7 +14,7 @@ extension SimulatedCluster {
     @discardableResult
     fileprivate func raise(at id: Int) -> ReplyValue {
         defer { pass(milliseconds: 1000) }
-        return client(id).call("A2.UPGRADE 4")
+        return client(id).call("A2.UPGRADE 5")
     }
 
     fileprivate func increment(at ids: Int...) {
@@ -48,17 +39,17 @@ extension SimulatedCluster {
                 cluster.install(release, on: id)
                 cluster.raise(at: 2)
                 cluster.increment(at: 1, 2, 3)
-                cluster.expect(levels: [3, 3, 3])
+                cluster.expect(levels: [4, 4, 4])
             }
             let refusal = cluster.raise(at: 2).errorText ?? ""
-            cluster.expect(refusal == "ERR node-1 reads format levels up to 3: upgrade or remove it first", refusal)
+            cluster.expect(refusal == "ERR node-1 reads format levels up to 4: upgrade or remove it first", refusal)
             cluster.install(.next, on: 1)
             cluster.raise(at: 2)
             cluster.increment(at: 1, 2, 3)
-            cluster.expect(levels: [4, 4, 4], count: 15)
+            cluster.expect(levels: [5, 5, 5], count: 15)
             // The log now has frames of both levels.
             cluster.install(.next, on: 3)
-            cluster.expect(levels: [4, 4, 4], count: 15)
+            cluster.expect(levels: [5, 5, 5], count: 15)
         }
     }
 
@@ -72,7 +63,7 @@ extension SimulatedCluster {
                 cluster.increment(at: 1, 2)
             }
             cluster.pass(milliseconds: 1000)
-            cluster.expect(levels: hasAnnounced ? [4, 4, 4] : [3, 3, 3], count: 2)
+            cluster.expect(levels: hasAnnounced ? [5, 5, 5] : [4, 4, 4], count: 2)
         }
     }
 
@@ -86,18 +77,18 @@ extension SimulatedCluster {
                 cluster.start(cluster[3])
                 cluster.pass(milliseconds: 2000)
                 cluster.raise(at: 1)
-                cluster.expect(levels: [4, 3, 3])
+                cluster.expect(levels: [5, 4, 4])
             }
             cluster.pass(milliseconds: 12_000)
             cluster.increment(at: 1, 2, 3)
-            cluster.expect(levels: [4, 4, 3])
+            cluster.expect(levels: [5, 5, 4])
             cluster.expect("GET n", at: 3, gives: "1")
             let isRefused = cluster[3].log.contains {
-                $0.contains("(format level 3)") && $0.contains("(format level 4)")
+                $0.contains("(format level 4)") && $0.contains("(format level 5)")
             }
             cluster.expect(isRefused, "node 3 does not say why it has no links")
             cluster.install(.next, on: 3)
-            cluster.expect(levels: [4, 4, 4], count: 3)
+            cluster.expect(levels: [5, 5, 5], count: 3)
         }
     }
 
@@ -112,7 +103,7 @@ extension SimulatedCluster {
             cluster.start(joiner)
             cluster.pass(milliseconds: 5000)
             cluster.expect("GET n", at: 4, gives: isOlder ? "LOADING" : "3")
-            cluster.expect(levels: [4, 4, 4, isOlder ? 2 : 4])
+            cluster.expect(levels: [5, 5, 5, isOlder ? 2 : 5])
             cluster.expect(cluster.ask(cluster[1], "A2.PEERS").elements?.count == (isOlder ? 2 : 3), "wrong members")
         }
     }
@@ -131,10 +122,10 @@ extension SimulatedCluster {
                     cluster.raise(at: cluster.pick([1, 2, 3]))
                     join()
                 }
-                cluster.ask(cluster[1], "A2.UPGRADE 4")
+                cluster.ask(cluster[1], "A2.UPGRADE 5")
                 cluster.inject(.blackout)
             }
-            cluster.expect(levels: [4, 4, 4])
+            cluster.expect(levels: [5, 5, 5])
         }
     }
 }

@@ -1,5 +1,6 @@
 /// The large frames that are being staged, one for each link at most; see `StagedFrame`.
 import A2Base
+import A2CRDT
 import A2Execution
 import A2Keyspace
 
@@ -15,6 +16,7 @@ struct StagedFrames {
         _ records: ByteView, stamp: Stamp, partition: Int, link: Int,
         _ executor: borrowing Executor<some PartitionLocking>
     ) -> StagedFrame? {
+        let records = records.withoutDeletions
         let known = frames.first { $0.link == link && $0.frame.stamp == stamp && $0.frame.partitionIndex == partition }
         guard
             let frame = known?.frame

@@ -134,7 +134,7 @@ extension PlainRecord {
     /// The place of the first record, if that record is plain. For any other record the result is nil or an arbitrary
     /// place.
     public static func firstPlace(in records: ByteView) -> CellPlace? {
-        var reader = ByteReader(records)
+        var reader = ByteReader(records.withoutDeletions)
         _ = reader.byte()
         let place = reader.cellPlace()
         return reader.isValid ? place : nil

@@ -20,6 +20,7 @@
 ///     amount   = 0 and a zigzag integer, or 1 and sixteen bytes of 10⁻¹⁷ units
 ///
 /// Most records are a `PlainRecord`, or of a few other shapes that the keyspace writes without building a `Delta`.
+/// In a frame, `FrameDeletions` may precede the records.
 import A2Base
 
 public enum Record: Equatable, Sendable {
@@ -99,14 +100,17 @@ public enum RecordCodec {
         out.append(UInt8(truncatingIfNeeded: database))
     }
 
-    /// Whether the first of these records is a FLUSHDB. In a frame, FLUSHDB records precede the records of keys.
+    /// Whether a frame declares a FLUSHDB, or its first record is one. FLUSHDB records precede the records of keys.
     @inline(__always)
-    public static func beginsWithFlush(_ records: ByteView) -> Bool {
-        !records.isEmpty && records[0] == Flags.database.rawValue
+    public static func beginsWithFlush(_ content: ByteView) -> Bool {
+        guard !content.isEmpty, content[0] == Flags.database.rawValue else { return false }
+        var records = content
+        return FrameDeletions(takingFrom: &records).hasFlush || records.raw.first == Flags.database.rawValue
     }
 
     /// The key of a frame's first record, even if the rest of that cannot be decoded.
-    public static func firstKey(of records: ByteView) -> DatabaseKey? {
+    public static func firstKey(of content: ByteView) -> DatabaseKey? {
+        let records = content.withoutDeletions
         guard !records.isEmpty, !beginsWithFlush(records) else { return nil }
         var reader = ByteReader(records.dropFirst(1))
         let place = reader.cellPlace()

@@ -262,7 +262,7 @@ extension Delta {
 extension RecordCodec {
     /// Whether any of a frame's records removes something and writes nothing in its place.
     public static func containsRemoval(_ records: ByteView) -> Bool {
-        var reader = ByteReader(records)
+        var reader = ByteReader(records.withoutDeletions)
         var names = SharedKeyNames()
         while !reader.isAtEnd {
             var next = reader

@@ -100,6 +100,19 @@ public struct Cell: Equatable, Sendable {
         }
     }
 
+    /// The stamp of a live write that `accepts`; nil if there is none. A run counts as its last increment.
+    public func write(where accepts: (Stamp) -> Bool) -> Stamp? {
+        bases.lazy.map { $0.dot.isZero ? $0.rank : $0.dot }.first(where: accepts)
+            ?? patches.first { accepts($0.stamp) }?.stamp ?? runs.first { accepts($0.last) }?.last
+    }
+
+    /// The stamp of the SET on which the visible value is built. If only patches on a removed SET are left, it is that of
+    /// the last one. Nil if the value goes back to no SET.
+    public var visibleSet: Stamp? {
+        if let index = winnerIndex() { return bases[index].dot.isZero ? nil : bases[index].dot }
+        return hasIncrements || patches.contains { $0.target.isZero } ? nil : patches.last?.stamp
+    }
+
     // MARK: choosing the base
 
     /// The index of the base to which a patch with this `target` now applies: the base with that dot, or else a settled

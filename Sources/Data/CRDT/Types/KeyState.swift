@@ -95,6 +95,14 @@ public struct KeyState: Equatable, Sendable {
         return state
     }
 
+    /// The state without the SETs before `stamp` and the patches on them; nil if no SET would be left.
+    public func keepingSets(from stamp: Stamp) -> KeyState? {
+        var state = self
+        state.cell.bases.removeAll { $0.dot < stamp }
+        state.cell.patches.removeAll { $0.target < stamp }
+        return state.cell.bases.isEmpty ? nil : state
+    }
+
     public func exists(at unixMilliseconds: Int64) -> Bool { living(at: unixMilliseconds).cell.exists }
 
     public func visible(at unixMilliseconds: Int64) -> [UInt8]? { living(at: unixMilliseconds).cell.visible }

@@ -2,6 +2,20 @@
 import A2Base
 import A2CRDT
 
+extension Entry {
+    /// Visits the cells of a key's value in any form, as `Partition.visitCells` does.
+    @inline(__always)
+    func forEachCell(database: Int, coldStore: @autoclosure () -> ColdStore?, _ body: (CellPlace, Entry) -> Void) {
+        if isCold, !isColdAndPlain {
+            forEachColdCell(database: database, in: coldStore(), body)
+        } else if kind == .collection {
+            forEachCell(database: database, body)
+        } else {
+            body(CellPlace(database: database, key: key), self)
+        }
+    }
+}
+
 extension Partition {
     /// Visits the cells, including collection elements, from a position to the end of its bucket. Returns the next
     /// bucket's position, or nil after the last. A packed or cold cell gets a temporary entry that is valid only in
@@ -11,13 +25,8 @@ extension Partition {
         _ database: Int, from position: UInt64, readsCold: Bool = true, _ body: (CellPlace, Entry) -> Void
     ) -> UInt64? {
         tables[database].visit(position) { slot in
-            if slot.entry.isCold, !slot.entry.isColdAndPlain {
-                if readsCold { slot.entry.forEachColdCell(database: database, in: pages.coldStore, body) }
-            } else if slot.entry.kind == .collection {
-                slot.entry.forEachCell(database: database, body)
-            } else {
-                body(CellPlace(database: database, key: slot.entry.key), slot.entry)
-            }
+            guard readsCold || !slot.entry.isCold || slot.entry.isColdAndPlain else { return }
+            slot.entry.forEachCell(database: database, coldStore: pages.coldStore, body)
         }
     }
 

@@ -28,6 +28,8 @@ public struct ClaimJournal: ~Copyable {
         let scope: Scope
         /// A script or transaction has only read the cells so far.
         var awaitsWrite: Bool
+        /// The frame's write may depend on another key that was read, but not on this one.
+        var isFallback = false
 
         func concerns(_ cell: CellHashes) -> Bool {
             !awaitsWrite && keyHash == cell.key && (elementHash == 0 || elementHash == cell.element)
@@ -80,6 +82,7 @@ public struct ClaimJournal: ~Copyable {
     /// Whether the frame that is being drafted has intents.
     private(set) var isDrafting = false
     private var intents: [Intent] = []
+    private var hasDroppedIntents = false
     /// The claims of the frame that is being drafted, which follow the others in the ring.
     private var draftedCount = 0
     private(set) var latestStamp = Stamp.zero
@@ -145,7 +148,10 @@ public struct ClaimJournal: ~Copyable {
     fileprivate mutating func add(_ intent: Intent) {
         isDrafting = true
         // Drop the oldest intents: a script that reads many keys mostly writes the last ones.
-        if intents.count == Self.draftedMax { intents.removeFirst(Self.draftedMax / 2) }
+        if intents.count == Self.draftedMax {
+            if intents.prefix(Self.draftedMax / 2).contains(where: { !$0.isFallback }) { hasDroppedIntents = true }
+            intents.removeFirst(Self.draftedMax / 2)
+        }
         if intents.last != intent { intents.append(intent) }
     }
 
@@ -157,6 +163,10 @@ public struct ClaimJournal: ~Copyable {
 
     fileprivate mutating func noteWrite(ofKey hash: UInt64) {
         for index in intents.indices where intents[index].keyHash == hash { intents[index].awaitsWrite = false }
+    }
+
+    fileprivate func mayHaveRead(key hash: UInt64) -> Bool {
+        hasDroppedIntents || intents.contains { $0.keyHash == hash && !$0.isFallback }
     }
 
     fileprivate func intent(for cell: CellHashes) -> Intent? {
@@ -197,6 +207,7 @@ public struct ClaimJournal: ~Copyable {
     private mutating func endDraft() {
         isDrafting = false
         intents.removeAll(keepingCapacity: true)
+        hasDroppedIntents = false
         draftedCount = 0
     }
 
@@ -349,6 +360,11 @@ extension KeyHandle {
     @inline(__always)
     var mayBeClaimed: Bool { partition.pointee.claims.isDrafting }
 
+    /// Whether the current script or transaction has read or watched this key. True also if it has read too many keys
+    /// to tell.
+    @inline(__always)
+    var wasReadInFrame: Bool { mayBeClaimed && partition.pointee.claims.mayHaveRead(key: claimHash) }
+
     /// Claims those cells of the key, or the one element, that the current frame writes. With `awaitsWrite`, that
     /// happens only after `claimWhatWasRead`.
     public func claim(
@@ -364,7 +380,9 @@ extension KeyHandle {
     /// Claims the cells that the current frame writes, unless a read of this key gives them a more exact claim.
     public func claimDependentWrite(by client: UInt64) {
         partition.pointee.claims.addFallback(
-            .init(keyHash: claimHash, elementHash: 0, client: client, kind: .lost, scope: .cells, awaitsWrite: false))
+            .init(
+                keyHash: claimHash, elementHash: 0, client: client, kind: .lost, scope: .cells, awaitsWrite: false,
+                isFallback: true))
     }
 
     /// Call when an increment has to replicate as a new value, because no `Amount` holds its result. It then depends on

@@ -13,6 +13,7 @@ extension PartitionDraft {
         undoFlushes()
         partition.pointee.draftedKeys = Chain()
         partition.pointee.draftedFlushes = Chain()
+        partition.pointee.deletions.dropDrafted()
         partition.pointee.draftStamp = .zero
         partition.pointee.settleTouched(.zero)
     }

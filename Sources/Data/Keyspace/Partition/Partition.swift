@@ -34,6 +34,7 @@ public struct Partition: ~Copyable {
 
     public var causal: CausalState
     public var claims = ClaimJournal()
+    var deletions = RecentDeletions()
     /// Tracks keys whose stamps do not reveal an earlier remove.
     var resurrectedKeys = ResurrectedKeys()
     /// Keys in general form, to be settled when the cut moves.
@@ -218,6 +219,7 @@ public struct Partition: ~Copyable {
         causal.adopt(cut: cut, settleCut: settleCut, fences: fences)
         resurrectedKeys.settle(settleCut)
         claims.trim(upTo: cut)
+        if !isStandalone { deletions.settle(causal.settleCut) }
     }
 
     /// Makes the next export keep the stamp of every key; see `ResurrectedKeys`. Only for a partition that never has

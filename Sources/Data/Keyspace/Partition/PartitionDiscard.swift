@@ -38,6 +38,7 @@ public struct PartitionDiscard {
         partition.pointee.digestCache.invalidate()
         guard database == partition.pointee.databaseCount else { return false }
         partition.pointee.causal.discardAll()
+        partition.pointee.deletions.removeAll()
         // Reset these queues, because no later settle cut will drain them.
         partition.pointee.unsettled = WaitingKeys()
         partition.pointee.waitingCounters = WaitingCounters()

@@ -59,7 +59,7 @@ extension Partition {
     }
 
     /// Calls `body` with a `FrameMerger` for the frame, and with those of its records that the quarantine does not
-    /// filter out.
+    /// filter out. Then judges the result against the deletions of this frame and of earlier ones.
     @inline(__always)
     mutating func withMerger(
         of frame: FrameContext, _ records: ByteView, _ context: inout ExecutionContext,
@@ -67,14 +67,24 @@ extension Partition {
     ) -> MergeOutcome {
         Activity.beginFrame(partition: index, stamp: frame.stamp, records: records)
         defer { Activity.endFrame() }
+        var records = records
+        let declared = FrameDeletions(takingFrom: &records)
+        guard declared.isEmpty || declared.isValid(upTo: frame.stamp) else { return .malformed }
         let filtered = quarantine == nil ? nil : filter(records, of: frame)
         defer { filtered?.release() }
-        let records = filtered?.view ?? records
+        records = filtered?.view ?? records
         trapOnPoison(in: records, .frame)
         return withUnsafeMutablePointer(to: &self) { partition in
-            withUnsafeMutablePointer(to: &context) {
+            let outcome = withUnsafeMutablePointer(to: &context) {
                 body(FrameMerger(frame: frame, partition: partition, context: $0), records)
             }
+            if !declared.isEmpty || !partition.pointee.deletions.isEmpty, outcome == .applied,
+                !partition.pointee.isStandalone
+            {
+                let deletions = filtered == nil ? declared : FrameDeletions(encoded: .empty)
+                DeletionJudge(partition).judge(frame, deletions: deletions, records: records)
+            }
+            return outcome
         }
     }
 

@@ -58,6 +58,8 @@ extension Partition {
     /// Ends the replay. Later local writes have ticks above `tick`.
     public mutating func finishReplay(tick: UInt64, _ context: inout ExecutionContext) {
         causal.finishReplay(tick: tick)
+        // The log may be older than the prefixes of `deletion-wins`, and all members have judged what has settled.
+        deletions.overruled.removeAll { [settleCut] in $0.deletion <= settleCut }
         while !unsettled.isEmpty || !waitingCounters.isEmpty {
             let before = (unsettled.count, waitingCounters.count)
             settleWhatIsStable(&context)
@@ -73,6 +75,7 @@ extension Partition {
         blank.causal = CausalState(replica, isStandalone: isStandalone)
         blank.phase = phase
         blank.quarantine = quarantine
+        blank.deletions.policy = deletions.policy
         blank.collections.packing = collections.packing
         return blank
     }

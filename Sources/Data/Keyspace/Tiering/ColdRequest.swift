@@ -54,7 +54,7 @@ public struct ColdRequest: Sendable {
     /// Adds the cold keys that merging these records of a frame would load. The records may be malformed. The partition
     /// must be locked.
     public mutating func add(keysOf records: ByteView, in partition: UnsafeMutablePointer<Partition>) {
-        var reader = ByteReader(records)
+        var reader = ByteReader(records.withoutDeletions)
         while !reader.isAtEnd, !isFull, partition.pointee.coldBytes > 0 {
             let start = reader
             if let record = PlainRecord(&reader) {

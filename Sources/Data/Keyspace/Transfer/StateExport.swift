@@ -1,11 +1,12 @@
 /// Encodes one partition's state, for snapshots and state transfer, in slices so that clients are not blocked.
 ///
 ///     state    = head slice … end(2)
-///     head     = version(1) salt(8) versions fences cut(8) settleCut(8) chains deferred clears flushes
+///     head     = version(1) salt(8) versions fences cut(8) settleCut(8) chains deferred clears flushes [deletions]
 ///     chains   = count, then replica(varint) versions: what the last frame of each origin depends on
 ///     deferred = count, then place count, then stamp(8) roles(1)     place: see `CellPlace`
 ///     clears   = count, then place count, then clear     flushes = count, then database clear
 ///     clear    = stamp(8) prev(8) cut(8) versions
+///     deletions = length, then `StateDeletions`; only a head that has any, with the version after the usual one
 ///     slice    = 1 versions fences settleCut(8) entry … 0
 ///     entry    = 16 + (1 deadline · 2 integer · 4 raw), place stamp(8) [deadline(8)] value or integer(8)
 ///              | 32 place state | 48 hash(8): stands for a cell that was left out, or is a mark
@@ -17,6 +18,8 @@ import A2CRDT
 
 public struct StateExport: Sendable {
     public static let version: UInt8 = 5
+    /// Only a cluster at format level 4 has deletions to carry.
+    static let versionWithDeletions: UInt8 = 6
 
     enum Tag {
         static let endOfSlice: UInt8 = 0
@@ -80,6 +83,7 @@ public struct StateExport: Sendable {
         // No peer has agreed to the cut of a standalone node.
         head.cut = partition.pointee.isStandalone ? .zero : partition.pointee.causal.cut
         head.chains = partition.pointee.causal.dependencyChain.chains(own: partition.pointee.replica)
+        head.deletions = StateDeletions(partition.pointee.deletions, for: request)
         head.encode(to: &out)
     }
 
@@ -283,7 +287,7 @@ extension StateEntry {
 extension StateHead {
     public func encode(to out: inout ByteBuffer) {
         out.forgetLastPlace()
-        out.append(StateExport.version)
+        out.append(deletions.isEmpty ? StateExport.version : StateExport.versionWithDeletions)
         out.append(littleEndian: salt)
         out.append(context.versions)
         out.append(context.fences)
@@ -296,6 +300,7 @@ extension StateHead {
         }
         out.append(context.deferred)
         out.append(context.pendingClears)
+        if !deletions.isEmpty { deletions.append(to: &out) }
     }
 }
 

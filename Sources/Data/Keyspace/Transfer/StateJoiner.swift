@@ -58,6 +58,10 @@ struct StateJoiner {
         partition.pointee.resurrectedKeys.noteRemoval(head.context.versions.stamps.max() ?? .zero)
         partition.pointee.resurrectedKeys.noteKept(from: keptFrom)
         partition.pointee.causal.advance(over: self)
+        if !partition.pointee.isStandalone {
+            partition.pointee.deletions.settle(settledUpTo)
+            DeletionJudge(partition).judge(joined: head, known: known)
+        }
         partition.pointee.digestCache.invalidate()
         partition.pointee.settleWhatIsStable(&context.pointee)
     }

@@ -17,6 +17,7 @@ public struct StateHead: Sendable {
     public var cut = Stamp.zero
     /// The dependency vector of each origin's last frame.
     public var chains: [(replica: Replica, versions: VersionVector)] = []
+    var deletions = StateDeletions()
 
     public init() {}
 }
@@ -66,10 +67,7 @@ struct StateDocument {
 
     init(_ bytes: ByteView, databases: Int, visit: ((StateEntry) -> Void)? = nil) throws(StateFailure) {
         var reader = ByteReader(bytes)
-        let version = reader.byte()
-        guard reader.isValid else { throw .malformed }
-        guard version == StateExport.version else { throw .version(version) }
-        guard let head = reader.stateHead(databases: databases) else { throw .malformed }
+        let head = try reader.stateHead(databases: databases)
         var slices: [StateSlice] = []
         var modified = Stamp.zero
         var earliest = [Stamp](repeating: .distantFuture, count: Int(Replica.countMax))
@@ -147,11 +145,7 @@ public struct StateReader {
     public init(_ bytes: ByteView, databases: Int = Limits.storedDatabases) throws(StateFailure) {
         reader = ByteReader(bytes)
         self.databases = databases
-        let version = reader.byte()
-        guard reader.isValid else { throw .malformed }
-        guard version == StateExport.version else { throw .version(version) }
-        guard let head = reader.stateHead(databases: databases) else { throw .malformed }
-        self.head = head
+        head = try reader.stateHead(databases: databases)
     }
 
     /// The number of bytes read so far.
@@ -267,7 +261,11 @@ extension ByteReader {
         return place
     }
 
-    fileprivate mutating func stateHead(databases: Int) -> StateHead? {
+    fileprivate mutating func stateHead(databases: Int) throws(StateFailure) -> StateHead {
+        let version = byte()
+        guard isValid else { throw .malformed }
+        let hasDeletions = version == StateExport.versionWithDeletions
+        guard version == StateExport.version || hasDeletions else { throw .version(version) }
         var head = StateHead()
         head.salt = littleEndian(UInt64.self)
         head.context.versions = versions()
@@ -277,12 +275,13 @@ extension ByteReader {
         head.context.cut = head.cut
         for _ in 0..<count() {
             let replica = varint()
-            guard isValid, replica < UInt64(Replica.countMax) else { return nil }
+            guard isValid, replica < UInt64(Replica.countMax) else { throw .malformed }
             head.chains.append((replica: Replica(rawValue: UInt16(replica)), versions: versions()))
         }
-        guard readDeferred(databases, &head.context.deferred),
-            readClears(databases, &head.context.pendingClears), isValid
-        else { return nil }
+        guard readDeferred(databases, &head.context.deferred), readClears(databases, &head.context.pendingClears)
+        else { throw .malformed }
+        if hasDeletions { head.deletions = StateDeletions(&self) }
+        guard isValid else { throw .malformed }
         return head
     }
 

@@ -26,7 +26,7 @@ struct HealthFacts {
     /// Options whose difference makes the nodes treat the same client differently, or weakens what the others promise.
     private static let comparedOptions: [Option] = [
         .ephemeral, .fsync, .maxmemoryPolicy, .databases, .consistency, .notifyKeyspaceEvents, .scripts,
-        .protoMaxBulkLen, .stabilityTimeout, .replaceAfter,
+        .protoMaxBulkLen, .stabilityTimeout, .replaceAfter, .deletionWins,
     ]
 
     init(_ node: Node, unixMilliseconds: Int64) {

@@ -233,6 +233,29 @@ let replicationRules: [FindingRule] = [
             "since its start it has found " + countText(Int(clamping: $0.cluster.divergedKeys), "diverged key"))
     },
     FindingRule(
+        code: "deletions-forgotten", severity: .warning, timing: .lingering(seconds: 600),
+        meaning: "A member has not confirmed the latest deletions, and the oldest no longer fit their share of the "
+            + "memory. If that member has set such a key meanwhile, its value returns with it.",
+        nextStep: "bring back or remove the member that is unreachable or behind. If it has served clients meanwhile, "
+            + "clear the cache once it is back; see: a2 help cache"
+    ) {
+        .when(
+            $0.node.deletions.forgottenUnixMilliseconds > max($0.cluster.stableUnixMilliseconds, 0),
+            "since its start it has forgotten " + countText(Int(clamping: $0.node.deletions.forgottenCount), "deletion")
+                + ", with \(String(humanBytes: $0.node.memory.share(of: .deletions))) to remember them")
+    },
+    FindingRule(
+        code: "deletion-wins-inactive", severity: .warning, isShared: true,
+        meaning: "The option deletion-wins is set, but needs format level 4. A concurrent write still undoes a logout.",
+        nextStep: "raise the format level: a2 cluster upgrade"
+    ) {
+        // During a rolling upgrade the finding would hold up the next node, and nothing could be done about it.
+        .when(
+            !$0.node.declaresDeletions && !$0.settings.list(.deletionWins).isEmpty && !$0.peers.isEmpty
+                && $0.peers.allSatisfy { $0.formats.readable >= .fourth },
+            "the format level is \($0.node.backlog.formatLevel)")
+    },
+    FindingRule(
         code: "settings-differ", severity: .notice, isShared: true,
         meaning: "The nodes differ in their version, or in an option that clients depend on, such as fsync.",
         nextStep:

@@ -213,6 +213,9 @@ private struct Metrics {
         add(
             "a2_diverged_keys_total", "Keys that differed although both nodes had the same writes.",
             report.cluster.divergedKeys)
+        add(
+            "a2_overruled_keys_total", "Values that this node removed because a concurrent deletion overruled them.",
+            report.node.deletions.overruledCount)
     }
 
     private mutating func addTroubles(_ report: InfoReport) {

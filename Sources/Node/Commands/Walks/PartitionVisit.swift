@@ -79,6 +79,12 @@ public struct PartitionVisit {
         context.pointee.announcements.append(.flushed(partition: partition.pointee.index))
     }
 
+    /// Lets a client's flush overrule writes that have not arrived.
+    public func declareFlush(_ databases: Range<Int>) {
+        guard partition.pointee.phase.takesClients, databases.upperBound <= Limits.databasesMax else { return }
+        partition.pointee.declare(.databases(databases.reduce(0) { $0 | 1 << $1 }), &context.pointee)
+    }
+
     /// Visits the live keys from a position to the end of its bucket. Returns the position of the next bucket; nil
     /// after the last.
     @inline(__always)

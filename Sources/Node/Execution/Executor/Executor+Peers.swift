@@ -106,6 +106,8 @@ extension Executor {
             hasAllDependencies: header.hasAllDependencies, records: records,
             &context.pointee)
         if outcome == .applied, node.backlog.log != nil { enter(.foreign, .empty, bytes, owned: copy) }
+        // This comes before the listeners, so that no blocked client and no Redis replica gets an overruled value.
+        removeOverruledValues(header.partition)
         if node.memory.limitBytes > 0 { node.memory.report(partitions[header.partition]) }
         notifyListeners()
         if partitions[header.partition].pointee.hasWaiters {
@@ -195,6 +197,13 @@ extension Executor {
     /// The most keys that one slice of a repair rewrites. The limit exceeds the number of types, so that a dropped key
     /// is deleted in one slice.
     private static var repairedKeysPerSliceMax: Int { 64 }
+
+    /// Removes the values that deletions have overruled, each in a frame of its own. The partition must be locked.
+    @inline(__always)
+    mutating func removeOverruledValues(_ partition: Int) {
+        guard partitions[partition].pointee.hasOverruledValues, mayWrite(in: partition) else { return }
+        while partitions[partition].pointee.draftOverruling(&context.pointee) { commitOne(partition) }
+    }
 
     /// Removes the expired parts of collections, the groups that a peer has removed, and the types that an expired
     /// value hides. The partition must be locked.

@@ -210,6 +210,7 @@ extension Executor {
             }
             enterState(partition, adoptsOwnWrites ? .adoptsOwnWrites : [], state, owned: body)
         }
+        removeOverruledValues(partition)
         writeAmendments(partition)
         node.memory.report(partitions[partition])
         return outcome

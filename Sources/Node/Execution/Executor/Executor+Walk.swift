@@ -52,6 +52,7 @@ extension Executor {
     public mutating func maintain(_ index: Int, bucketsMax: Int) -> Bool {
         if reserved.contains(index) { return false }
         locking.acquire(index)
+        removeOverruledValues(index)
         writeAmendments(index)
         removeStrayEdits(index)
         let writes = !partitions[index].pointee.isStandalone && !node.isLoading && mayWrite(in: index)

@@ -45,6 +45,7 @@ struct FrameWriter: ~Copyable {
         assert(
             partition.pointee.causal.breaksRules || RecordCodec.namesEachCellOnce(context.pointee.records.view),
             "a frame with two records of one cell")
+        partition.pointee.commitDeletions(&context.pointee)
         write(partition, context, isGrouped)
     }
 

@@ -8,6 +8,9 @@ import A2NodeState
 import A2RESP
 import Synchronization
 
+private let deletionConflict: StaticString =
+    "of a SET and a deletion the later one wins; other concurrent writes survive, except under deletion-wins"
+
 let keyCommands: [Command] = [
     Command(
         name: "DEL", arity: -2, flags: [.write, .freesDisk, .ignoresValues], spread: .split(.sum, step: 1),
@@ -18,7 +21,7 @@ let keyCommands: [Command] = [
         since: "1.0.0", group: "generic",
         complexity:
             "O(1) per key, or O(N) for a collection of N elements that still holds metadata for concurrent writes.",
-        conflict: "removes only the writes that this node has received; a concurrent write survives",
+        conflict: deletionConflict,
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
         name: "DELETE", arity: -2, flags: [.write, .freesDisk, .ignoresValues], spread: .split(.sum, step: 1),
@@ -27,7 +30,7 @@ let keyCommands: [Command] = [
         summary: "Works exactly like DEL, for the clients of a2db.", since: "0.10.0", group: "generic",
         complexity:
             "O(1) per key, or O(N) for a collection of N elements that still holds metadata for concurrent writes.",
-        conflict: "removes only the writes that this node has received; a concurrent write survives",
+        conflict: deletionConflict,
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
         name: "UNLINK", arity: -2, flags: [.write, .freesDisk, .fast, .ignoresValues], spread: .split(.sum, step: 1),
@@ -37,7 +40,7 @@ let keyCommands: [Command] = [
         group: "generic",
         complexity:
             "O(1) per key, or O(N) for a collection of N elements that still holds metadata for concurrent writes.",
-        conflict: "removes only the writes that this node has received; a concurrent write survives",
+        conflict: deletionConflict,
         tips: "request_policy:multi_shard response_policy:agg_sum", handler: delete),
     Command(
         name: "EXISTS", arity: -2, flags: [.readOnly, .fast, .relayable, .ignoresValues],
@@ -144,7 +147,12 @@ let keyCommands: [Command] = [
 @Sendable
 private func delete(_ call: inout Invocation) throws(CommandError) {
     var deleted = 0
-    call.forEachKey { _, key in if key.deleteAndNotify() { deleted += 1 } }
+    let declares = call.node.declaresDeletions
+    func delete(_ key: KeyHandle) {
+        if key.deleteAndNotify() { deleted += 1 }
+        if declares { key.declareDeletion() }
+    }
+    if call.arguments.count == 2 { delete(call.key(1)) } else { call.forEachKey { _, key in delete(key) } }
     call.reply.integer(deleted)
 }
 

@@ -37,7 +37,7 @@ let walkCommands: [Command] = [
             "Empties the selected database on every node, one partition at a time. ASYNC and SYNC behave the same.",
         since: "1.0.0", group: "server",
         complexity: "O(N) for a database of N keys.",
-        conflict: "removes only the writes that this node has received; concurrent writes survive",
+        conflict: "as a DEL of every key, including those that have not arrived",
         categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushDatabase),
     Command(
@@ -48,7 +48,7 @@ let walkCommands: [Command] = [
         summary: "Empties every database on every node, one partition at a time. ASYNC and SYNC behave the same.",
         since: "1.0.0", group: "server",
         complexity: "O(N) for N keys in total.",
-        conflict: "removes only the writes that this node has received; concurrent writes survive",
+        conflict: "as a DEL of every key, including those that have not arrived",
         categories: "@keyspace @dangerous",
         tips: "request_policy:all_shards response_policy:all_succeeded", handler: flushAll),
     Command(
@@ -323,11 +323,13 @@ private final class FlushWalk: Walk {
     /// that a client finds them gone on the node that it asks next. Nil for a flush from a followed Redis, whose full
     /// sync would not restore them.
     private let indexingNode: Node?
+    private let declaresDeletion: Bool
     private var hasFlushedKeys = false
     private var hasRemovedAny = false
 
     init(databases: Range<Int>, _ call: borrowing Invocation) {
         self.databases = databases
+        declaresDeletion = call.node.declaresDeletions
         let removesIndexes =
             databases.contains(DerivedIndex.database) && !call.partitions.isSingle && !call.replaysPrimary
         indexingNode = removesIndexes && !call.node.indexes.contents.indexes.isEmpty ? call.node : nil
@@ -341,6 +343,7 @@ private final class FlushWalk: Walk {
         }
         if databases.contains(where: { visit.keyCount(database: $0) > 0 }) { hasRemovedAny = true }
         visit.flush(databases)
+        if declaresDeletion { visit.declareFlush(databases) }
         advance()
         hasFlushedKeys = partition == nil
         if hasFlushedKeys, indexingNode != nil { partition = StoredIndexes.partition }

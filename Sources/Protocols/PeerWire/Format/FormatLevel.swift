@@ -41,13 +41,17 @@ public struct FormatLevel: Comparable, Sendable, CustomStringConvertible {
     @inline(__always)
     public static var third: FormatLevel { FormatLevel(known: 3) }
 
+    /// The level of release 0.13. Frames declare the deletions of clients, and states carry the recent ones.
+    @inline(__always)
+    public static var fourth: FormatLevel { FormatLevel(known: 4) }
+
     /// The highest level that this release offers. New clusters begin here.
     @inline(__always)
-    public static var released: FormatLevel { third }
+    public static var released: FormatLevel { fourth }
 
     #if DEBUG
         /// Stands in for the next release in tests. Its frames have another version and an inverted checksum.
-        public static var trial: FormatLevel { FormatLevel(known: 4) }
+        public static var trial: FormatLevel { FormatLevel(known: 5) }
     #endif
 
     /// The highest level for which this build has code.

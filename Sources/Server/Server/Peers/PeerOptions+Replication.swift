@@ -46,6 +46,9 @@ extension Settings {
 }
 
 extension FormatLevel {
-    /// If A2TEST_NEXT_RELEASE is set, a debug build also reads the trial format level, for tests of upgrades.
-    static var ofThisProcess: FormatLevel { Environment.all["A2TEST_NEXT_RELEASE"] == nil ? .released : .newest }
+    /// For tests of upgrades, A2TEST_NEXT_RELEASE is added to the level. Only a debug build has a higher one.
+    static var ofThisProcess: FormatLevel {
+        guard let steps = Environment.all["A2TEST_NEXT_RELEASE"].flatMap({ Int8($0) }) else { return .released }
+        return min(FormatLevel(rawValue: Int(released.rawValue) + Int(steps)) ?? .released, .newest)
+    }
 }

@@ -60,6 +60,8 @@ public struct MemoryShares: Sendable {
         case scripts
         /// The names of the changed keys that one Redis replica, or one migration, has yet to copy.
         case changedKeys = "changed_keys"
+        /// The deletions that all partitions remember until every member has them.
+        case deletions
     }
 
     /// The consumer's share of memory. It also depends on `maxmemory`, so that one script on a small node cannot take
@@ -79,6 +81,7 @@ public struct MemoryShares: Sendable {
         case .keyspace: min(room / 8, 64 << 20)
         case .scripts: share(of: .scriptMemoryMax, divisor: 6)
         case .changedKeys: min(room / 4, 512 << 20)
+        case .deletions: min(room / 16, 128 << 20)
         }
     }
 

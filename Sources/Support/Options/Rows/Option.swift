@@ -24,7 +24,8 @@ public enum Option: Int, CaseIterable, Sendable {
     case replicaof, masteruser, masterauth, tlsReplication, tlsCluster, tlsReplicationCACertFile
     case databases, hz, protoMaxBulkLen, clientQueryBufferLimit, clientOutputBufferLimit
     case scripts, scriptMemoryMax, scriptTimeLimit, busyReplyThreshold, searchDefaultDialect, searchTimeout
-    case quotaWait, quotaIsolation, strong, conflictsIgnore, strongCommit, strongTimeout, strongElectionTimeout
+    case quotaWait, quotaIsolation, strong, conflictsIgnore, deletionWins
+    case strongCommit, strongTimeout, strongElectionTimeout
     case popTurnMilliseconds, notifyKeyspaceEvents, notifyFromPeers, trackingTableMaxKeys
     case streamNodeMaxEntries, streamRead, streamOrderedWait, streamIDMPDuration, streamIDMPMaxSize
     case slowlogLogSlowerThan, slowlogMaxLen, latencyMonitorThreshold, latencyTracking, latencyPercentiles
@@ -63,8 +64,8 @@ public enum Option: Int, CaseIterable, Sendable {
         "databases", "hz", "proto-max-bulk-len", "client-query-buffer-limit", "client-output-buffer-limit",
         "scripts", "script-memory-max", "script-time-limit", "busy-reply-threshold",
         "search-default-dialect", "search-timeout",
-        "quota-wait", "quota-isolation", "strong", "conflicts-ignore", "strong-commit", "strong-timeout",
-        "strong-election-timeout",
+        "quota-wait", "quota-isolation", "strong", "conflicts-ignore", "deletion-wins",
+        "strong-commit", "strong-timeout", "strong-election-timeout",
         "pop-turn-ms", "notify-keyspace-events", "notify-keyspace-events-from-peers", "tracking-table-max-keys",
         "stream-node-max-entries", "stream-read", "stream-ordered-wait", "stream-idmp-duration", "stream-idmp-maxsize",
         "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold", "latency-tracking",

@@ -134,6 +134,7 @@ public struct OptionRow: Sendable {
             guard let number = memoryBytes(text) else { throw ValueError("argument must be a memory value") }
             return .integer(try within(range, number))
         case .choice(let words): return .text(try parseChoice(text, words))
+        case .list where option == .deletionWins: return .list(try parsePrefixes(text))
         case .list:
             for word in splitWords(text) where option == .strong { _ = try StrongDeclaration(word) }
             if [.skipWrite, .dropKey].contains(option),
@@ -241,4 +242,12 @@ public func memoryBytes(_ text: String) -> Int? {
     guard let number = Int(digits) else { return nil }
     let (bytes, overflow) = number.multipliedReportingOverflow(by: unit)
     return overflow ? nil : bytes
+}
+
+private func parsePrefixes(_ text: String) throws(ValueError) -> [String] {
+    let prefixes = splitWords(text).flatMap { $0.split(separator: ",").map(String.init) }
+    guard !prefixes.contains(where: { $0.contains("*") }) else {
+        throw ValueError("argument must list prefixes, not patterns: leave out the *")
+    }
+    return prefixes
 }

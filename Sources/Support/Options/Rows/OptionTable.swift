@@ -484,6 +484,10 @@ public enum OptionTable {
             .conflictsIgnore, section: "server", kind: .text, defaultText: "", changeable: true,
             summary: "Key prefixes, separated by spaces, whose conflicts cause no finding, such as a cache's SET NX."),
         OptionRow(
+            .deletionWins, section: "server", kind: .list, defaultText: "", changeable: true,
+            summary: "Key prefixes, separated by commas or spaces, such as those of sessions. Under them a deletion "
+                + "also removes every write that had not seen it. See a2 help sessions."),
+        OptionRow(
             .strongCommit, section: "server", kind: .choice(["automatic", "local"]), defaultText: "automatic",
             summary:
                 "Commit scope of the keyspaces that the option strong creates. With local, a write waits only for the "

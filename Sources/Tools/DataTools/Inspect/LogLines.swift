@@ -30,6 +30,24 @@ struct LogFilter {
         guard case .key(let name, _) = record else { return false }
         return key.withView { pattern in name.key.withView { GlobPattern(pattern).matchesName($0) } }
     }
+
+    /// A line for each wanted deletion that a frame declares.
+    func deletions(in content: ByteView) -> [String] {
+        var lines: [String] = []
+        FrameDeletions(of: content).forEach { deletion in
+            switch deletion {
+            case .key(let database, let name):
+                guard (type ?? "clear") == "clear", key?.withView({ GlobPattern($0).matchesName(name) }) != false else {
+                    return
+                }
+                lines.append(DatabaseKey(database: database, key: name.array).shown + " deleted by a client")
+            case .databases where key == nil && (type ?? "flush") == "flush": lines.append("flushed by a client")
+            case .enforces(let stamp) where key == nil && type == nil: lines.append("overruled by \(stamp)")
+            case .databases, .enforces: break
+            }
+        }
+        return lines
+    }
 }
 
 /// Where the batch that contains a log entry lies, and when it was written.

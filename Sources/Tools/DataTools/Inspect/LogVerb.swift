@@ -192,7 +192,7 @@ struct LogPrinter {
     private mutating func print(_ header: FrameHeader, _ bytes: ByteView, _ place: EntryPosition) throws {
         guard filter.wants(header) else { return }
         var records: [Record] = []
-        var reader = ByteReader(bytes)
+        var reader = ByteReader(bytes.withoutDeletions)
         var names = SharedKeyNames()
         while !reader.isAtEnd {
             guard let record = RecordCodec.decode(&reader, sharing: &names) else {
@@ -202,7 +202,8 @@ struct LogPrinter {
             records.append(record)
         }
         let shown = records.filter { filter.wants($0) }
-        if shown.isEmpty, filter.key != nil || filter.type != nil { return }
+        let deletions = filter.deletions(in: bytes)
+        if shown.isEmpty, deletions.isEmpty, filter.key != nil || filter.type != nil { return }
         statistics.note(header, shown)
         guard !countsOnly else { return }
         printed += 1
@@ -213,6 +214,7 @@ struct LogPrinter {
                 json.field("stamp", header.stamp)
                 json.field("previous", header.prev)
                 json.field("cut", header.cut)
+                if !deletions.isEmpty { json.field("deletions", deletions.joined(separator: "; ")) }
                 json.array("dependencies") { json in
                     for stamp in header.dependencies.array { json.value(stamp.description) }
                 }
@@ -226,7 +228,7 @@ struct LogPrinter {
         tool.print(
             "\(place.segment):\(place.offset)  \(TimeText.utc(header.stamp.unixMilliseconds))  frame  partition "
                 + "\(header.partition)  \(header.stamp)\(group)")
-        if !tool.isQuiet { for record in shown { tool.print("    " + record.line) } }
+        if !tool.isQuiet { for line in deletions + shown.map(\.line) { tool.print("    " + line) } }
     }
 
     private mutating func other(_ kind: String, partition: Int?, text: String, place: EntryPosition) {

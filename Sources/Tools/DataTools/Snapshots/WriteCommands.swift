@@ -75,7 +75,8 @@ enum WriteCommands {
                 ] + (keepsExisting ? [] : [Array("REPLACE".utf8)]))
             return commands
         }
-        commands.append([Array("DEL".utf8), name])
+        // A time in the past removes the key as DEL does, but overrules no concurrent write on another node.
+        commands.append([Array("PEXPIREAT".utf8), name, Array("1".utf8)])
         for slice in slices(of: parts) { commands.append([Array(filling.utf8), name] + type.asArguments(slice)) }
         for (field, deadline) in key.fieldDeadlines.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
             let words = ["FIELDS", "1"].map { Array($0.utf8) }

@@ -268,7 +268,7 @@ private final class KeyHistory {
         if before == nil, look == nil { return }
         var events = isFlushed ? ["flush"] : look == nil ? ["del"] : []
         var changes: [(cell: DatabaseKey, delta: Delta)] = []
-        var reader = ByteReader(records)
+        var reader = ByteReader(records.withoutDeletions)
         var names = SharedKeyNames()
         while look != nil, !reader.isAtEnd, let record = RecordCodec.decode(&reader, sharing: &names) {
             guard case .key(let cell, let delta) = record, cell.database == key.database, cell.key == key.key else {

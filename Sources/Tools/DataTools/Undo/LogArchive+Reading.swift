@@ -80,7 +80,7 @@ enum KeyTouch {
     case change(CellPlace)
 
     static func forEach(in records: ByteView, _ body: (KeyTouch) -> Void) {
-        var reader = ByteReader(records)
+        var reader = ByteReader(records.withoutDeletions)
         while !reader.isAtEnd {
             var ahead = reader
             if let plain = PlainRecord(&ahead) {

@@ -196,6 +196,7 @@ struct LaterWrites {
     }
 
     mutating func note(_ stamp: Stamp, _ records: ByteView, of keys: KeySelection) {
+        let isOverruling = FrameDeletions(of: records).enforced != nil
         KeyTouch.forEach(in: records) { touch in
             switch touch {
             case .flush(let database):
@@ -203,6 +204,8 @@ struct LaterWrites {
                 databases[database] = Database(flush: stamp)
             case .removal(let place) where keys.contains(place.key, database: place.database):
                 concernsSelection = true
+                // A write that the deletion has overruled was lost with it, and is no newer than it.
+                if isOverruling { databases[place.database].renewals[keyHash(place.key, seed: seed)] = nil }
                 if databases[place.database].flush != nil { return }
                 databases[place.database].removals[keyHash(place.key, seed: seed)].lower(to: stamp)
             case .change(let place) where keys.contains(place.key, database: place.database):

@@ -1,6 +1,7 @@
 /// The point that `a2 undo` or `--until` names: a time, a flush in the log, or one write of one key.
 
 import A2Base
+import A2CRDT
 import A2Consensus
 import A2Execution
 import A2NodeState
@@ -104,17 +105,26 @@ struct UndoMoment {
         throws -> [Flush.Part]
     {
         var parts = [Flush.Part]()
+        // By partition and deletion, the databases in which it has overruled keys.
+        var overruled: [Int: [Stamp: Set<Int>]] = [:]
         let progress = Progress(tool, "looking for the flush")
         for index in archive.segments.indices.reversed() {
             var found: [Flush.Part] = []
             try archive.forEachFrame(inSegmentAt: index, where: { _ in true }) { header, records, time in
                 var databases: Set<Int> = []
+                let deletions = FrameDeletions(of: records)
                 KeyTouch.forEach(in: records) {
                     if case .flush(let database) = $0, database < Limits.databasesMax { databases.insert(database) }
+                    if case .removal(let place) = $0, let deletion = deletions.enforced {
+                        overruled[header.partition, default: [:]][deletion, default: []].insert(place.database)
+                    }
                 }
-                if !databases.isEmpty {
+                if !databases.isEmpty || deletions.hasFlush {
                     found.append(Flush.Part(header: header, unixMilliseconds: time, databases: databases))
                 }
+            }
+            for (index, part) in found.enumerated() {
+                found[index].databases.formUnion(overruled[part.header.partition]?[part.header.stamp] ?? [])
             }
             parts = found + parts
             let flushes = Flush.lastFirst(of: parts, strongParts, isSpread: archive.isSpread)
@@ -176,12 +186,14 @@ struct UndoMoment {
     }
 }
 
-/// One FLUSHALL or FLUSHDB. It visits the partitions in order and writes a frame in each that has keys.
+/// One FLUSHALL or FLUSHDB. It visits the partitions in order and writes a frame in each that has keys, or in all of
+/// them if it may overrule the writes of peers.
 private struct Flush {
     struct Part {
         let header: FrameHeader
         let unixMilliseconds: Int64
-        let databases: Set<Int>
+        /// The databases that have lost keys by it.
+        var databases: Set<Int>
     }
 
     /// The flush of one strong keyspace, which precedes those of the partitions.
@@ -219,9 +231,9 @@ private struct Flush {
     }
 
     /// Groups the parts into flushes, the latest first. The logs do not say which strong flushes belong to one command,
-    /// so each joins the nearest flush in time.
+    /// so each joins the nearest flush in time. A flush that has removed nothing is left out.
     static func lastFirst(of parts: [Part], _ strongParts: [StrongPart], isSpread: Bool) -> [Flush] {
-        var flushes = lastFirst(of: parts, isSpread: isSpread)
+        var flushes = lastFirst(of: parts, isSpread: isSpread).filter { !$0.databases.isEmpty }
         for part in strongParts.reversed() {
             func distance(_ index: Int) -> Int64 { abs(flushes[index].unixMilliseconds - part.unixMilliseconds) }
             let nearest = flushes.indices.min { distance($0) < distance($1) }.flatMap {

@@ -1,5 +1,8 @@
 /// The nodes of a simulated cluster and their options.
 
+/// The format levels that a node reads. That of the next release exists only in test builds.
+enum Release: Int { case former = -1, present, next }
+
 struct Layout: Sendable {
     /// The number of nodes in each region.
     var regions = [3]
@@ -17,8 +20,7 @@ struct Layout: Sendable {
     var hasSmallLimits = false
     /// The links are sealed, and each node has a key.
     var hasSecret = false
-    /// The nodes read the format level that only test builds have, so the operator can raise it.
-    var readsNextFormat = false
+    var release = Release.present
     /// The memory-limit of the nodes. Their resident size is what they have allocated, and none may pass the limit.
     var memoryLimitMegabytes: Int?
     var options: [String] = []
@@ -41,7 +43,7 @@ extension Layout: CustomStringConvertible {
         where "\(field.value)" != "\(standard.value)" {
             let mirror = Mirror(reflecting: field.value)
             let value = mirror.displayStyle == .optional ? mirror.descendant("some") ?? field.value : field.value
-            fields.append("\(field.label ?? ""): \(String(reflecting: value))")
+            fields.append("\(field.label ?? ""): \(value is Release ? ".\(value)" : String(reflecting: value))")
         }
         return "Layout(\(fields.joined(separator: ", ")))"
     }

@@ -28,8 +28,9 @@ extension Scenario {
         (.readiness, Fault.halfFailures), (.queue(.local), []), (.counters, [.olderCopy, .rollback]),
         (.accounts(.local), []), (.visibility, [.split, .overlappingSplit, .regionIsolation, .regionLoss]),
         (.leases, Fault.clocks), (.search(.local), []), (.watch, []), (.quotas, []), (.conversions, []), (.mixed, []),
-        (.bulk, []), (.migration, []), (.backups, []),
+        (.bulk, []), (.migration, []), (.backups, []), (.cache, delays), (.logouts, delays),
     ]
+    private static let delays: [Fault] = [.isolation, .split, .slowLink, .lateMessages]
 
     /// This many consecutive seeds have each workload, and one long scenario.
     static let turnCount = turns.count + 1
@@ -57,7 +58,7 @@ extension Scenario {
         self.init(
             layout: Self.layout(&dice), clients: [], faults: [], thinkMilliseconds: dice.pick([15, 100, 100, 300]))
         draw(&self, &dice)
-        layout.readsNextFormat = has(.upgrade)
+        if has(.upgrade) { layout.release = .next }
         if has(.rotation) { layout.hasSecret = true }
         if has(.undo) { layout.options.append("snapshot-keep-hours=24") }
     }
@@ -255,7 +256,9 @@ extension Scenario {
             [.bulk] + services.flatMap { [.sessions($0), .queue($0), .accounts($0), .accounts($0)] }
         if converts { choices.append(.conversions) }
         if layout.hasKeyspace { choices += [.linearizable, .watch] + (nodeCount > 2 ? [.leases] : []) }
-        if keepsCRDTKeys { choices += [.mixed, .quotas, .counters, .visibility, .readiness, .backups] }
+        if keepsCRDTKeys {
+            choices += [.mixed, .quotas, .counters, .visibility, .readiness, .backups, .cache, .logouts]
+        }
         // Some keys of the ledger workload have a TTL, so any eviction policy could remove them.
         if layout.evictionPolicy == nil { choices.append(.ledger) }
         if keepsCRDTKeys, (layout.copies ?? layout.regions[0]) >= 3, layout.fsync == "always" {

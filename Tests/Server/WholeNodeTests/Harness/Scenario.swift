@@ -12,6 +12,7 @@ struct Scenario: Sendable {
         case ledger, quorum
         /// The clients of `a2 bench linearizable`.
         case linearizable
+        case cache, logouts
         case counters, visibility, readiness, watch, leases, quotas, conversions, mixed, bulk, migration, backups
 
         /// The name of the workload, without its service.
@@ -25,7 +26,11 @@ struct Scenario: Sendable {
     var thinkMilliseconds = 100
 
     func run(seed: UInt64, mutations: Mutations = Mutations()) -> SimulatedCluster.Outcome {
-        SimulatedCluster.run(layout, seed: seed, mutations: mutations) { cluster in
+        var layout = layout
+        if clients.contains(.logouts) {
+            layout.options.append("deletion-wins=\(DeletionWorkload.Rule.deletionWins.prefix)")
+        }
+        return SimulatedCluster.run(layout, seed: seed, mutations: mutations) { cluster in
             cluster.fillsProcess = faults.joined().contains { $0.fault == .fullProcess }
             cluster.serving(clients, thinkMilliseconds: thinkMilliseconds) {
                 cluster.pass(milliseconds: 1500)
@@ -104,6 +109,8 @@ extension SimulatedCluster {
         case .queue(let service): QueueWorkload(service, on: self)
         case .search(let service): SearchWorkload(service, on: self)
         case .accounts(let service): AccountWorkload(service, on: self)
+        case .cache: DeletionWorkload(.laterWins, on: self)
+        case .logouts: DeletionWorkload(.deletionWins, on: self)
         case .counters: CounterWorkload(on: self)
         case .visibility: VisibilityWorkload(on: self)
         case .readiness: ReadinessWorkload(on: self)

@@ -64,10 +64,10 @@ extension SimulatedCluster {
 
     func raiseFormatLevel(at node: SimulatedNode) {
         attempt(at: node) { [self] node in
-            if let error = client(node.id).call("A2.UPGRADE 4").errorText { return error }
+            if let error = client(node.id).call("A2.UPGRADE 5").errorText { return error }
             finalSteps.append { [self] in
                 awaitInQuietEnd {
-                    members.first { figure("a2_format_level", at: $0.id) != 4 }.map {
+                    members.first { figure("a2_format_level", at: $0.id) != 5 }.map {
                         "node \($0.id) has the old level"
                     }
                 }

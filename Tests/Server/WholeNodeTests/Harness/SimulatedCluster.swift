@@ -58,6 +58,11 @@ final class SimulatedNode {
     var id: Int { machine.number }
     var endpoint: Endpoint { Endpoint(host: machine.host, port: 6379) }
 
+    /// Sets the release that the node runs from its next start on.
+    func install(_ release: Release) {
+        machine.environment["A2TEST_NEXT_RELEASE"] = release == .present ? nil : "\(release.rawValue)"
+    }
+
     func hasLogged(_ text: String) -> Bool { log.contains { $0.contains(text) } }
 }
 
@@ -223,7 +228,7 @@ final class SimulatedCluster {
         node.machine.store = store
         node.machine.hasSmallLimits = layout.hasSmallLimits
         node.machine.countsMemory = layout.memoryLimitMegabytes != nil
-        if layout.readsNextFormat { node.machine.environment["A2TEST_NEXT_RELEASE"] = "1" }
+        node.install(layout.release)
         node.machine.coreCount = pick([1, 2])
         node.machine.syncMicroseconds = pick([300, 300, 3000])
         node.machine.wallOffsetMilliseconds = Int64(random(below: 5))

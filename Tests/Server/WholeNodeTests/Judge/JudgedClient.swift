@@ -120,7 +120,7 @@ final class JudgedClient {
         [.strong, .converted].first { key.hasPrefix($0.prefix) } ?? cluster.layout.crdtService
     }
 
-    private static let reads: Set = ["GET", "MGET", "HGET", "EXISTS", "JSON.GET", "FT.SEARCH"]
+    private static let reads: Set = ["GET", "MGET", "HGET", "EXISTS", "JSON.GET", "FT.SEARCH", "EVAL_RO"]
 
     /// Nil for a command that reads or writes all partitions. Further keys of a command have the hash tag of the first.
     private static func keys(of words: [String]) -> [String]? {
@@ -129,7 +129,7 @@ final class JudgedClient {
         case "MULTI", "EXEC", "UNWATCH", "ACL": []
         case "MGET", "DEL", "EXISTS", "UNLINK": Array(words.dropFirst())
         case "MSET": stride(from: 1, to: words.count, by: 2).map { words[$0] }
-        case "EVAL": [words[3]]
+        case "EVAL", "EVAL_RO": [words[3]]
         case "XREADGROUP": [words[words.count - 2]]
         case "QUOTATAKE": [words[2]]
         default: [words[1]]
