@@ -14,6 +14,9 @@ static const unsigned char *const texts[] = {
 #embed "connections.md" suffix(, 0)
     },
     (const unsigned char[]){
+#embed "caches-and-sessions.md" suffix(, 0)
+    },
+    (const unsigned char[]){
 #embed "monitoring.md" suffix(, 0)
     },
     (const unsigned char[]){

@@ -31,7 +31,13 @@ public struct Guide: Sendable {
         body = file[title.endIndex...]
     }
 
-    public static func named(_ name: String) -> Guide? { files.first { $0.name == name } }
+    /// A guide with two subjects, such as caches-and-sessions, is also found by either, in the singular too.
+    public static func named(_ name: String) -> Guide? {
+        files.first { guide in
+            let subjects = guide.name.split(separator: "-and-").map(String.init)
+            return guide.name == name || subjects.count > 1 && subjects.contains { $0 == name || $0 == name + "s" }
+        }
+    }
 
     private var isReference: Bool { name.hasPrefix("a2-") }
 
