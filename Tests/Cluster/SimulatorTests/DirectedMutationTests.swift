@@ -51,7 +51,7 @@ import A2Replication
             }
             let showsMore = partition.pointee.causal.showsMore
             try #require(showsMore)
-            let removed = keys.filter { scenario.run(1, "GETDEL \($0)", later: 0).text == "v" }
+            let removed = keys.filter { scenario.run(1, "GETDEL \($0)", later: 0) != .null }
             scenario.join(1, 2)
             let failures = scenario.rest()
             let back = (0..<3).map { scenario.run($0, "EXISTS " + removed.joined(separator: " ")) }

@@ -159,7 +159,10 @@ import Testing
             }
             let replies = cluster.client(1).run(["SET k v", "DEL key0", "FLUSHALL"].map(\.words))
             cluster.expect(replies.map(\.isError) == [true, false, false], "the replies are \(replies.map(\.leaves))")
-            cluster.wait { cluster.ask(cluster[1], "EXISTS key109") == .integer(1) ? nil : "replication stays paused" }
+            // The flush overrules the earlier keys. This one follows them in the same stream.
+            cluster.pass(milliseconds: 20)
+            cluster.ask(cluster[2], "SET key109 later")
+            cluster.wait { cluster.ask(cluster[1], "GET key109").text == "later" ? nil : "replication stays paused" }
         }
     }
 
