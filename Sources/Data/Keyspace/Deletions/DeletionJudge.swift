@@ -222,4 +222,19 @@ extension Partition {
         deletions.policy?.noteOverruled()
         return true
     }
+
+    /// Removes the overruled values of a partition that a tool has rebuilt as of a past moment. The nodes' own removals
+    /// are missing there if the deletion and the write met only after that moment.
+    public mutating func removeOverruledValuesWithoutFrames(_ context: inout ExecutionContext) {
+        while draftOverruling(&context) {
+            guard !draftStamp.isZero else {
+                closeEmptyDraft()
+                continue
+            }
+            finishRecords(&context)
+            commitDeletions(&context)
+            context.records.removeAll()
+            closeDraft()
+        }
+    }
 }

@@ -19,6 +19,13 @@ public struct StateHead: Sendable {
     public var chains: [(replica: Replica, versions: VersionVector)] = []
     var deletions = StateDeletions()
 
+    /// The stamps of the flushes among `deletions`.
+    public var flushes: [Stamp] {
+        var stamps: [Stamp] = []
+        deletions.forEach { deletion, stamp in if case .databases = deletion { stamps.append(stamp) } }
+        return stamps
+    }
+
     public init() {}
 }
 

@@ -170,6 +170,10 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
     {
         let course = courses[partition]
         let lastFrame = end.frames.values.max()
+        // Flushes are counted by their frames. If a later one has arrived in a state, the target is the wrong flush.
+        if end.frames.count > 1, let flushes = try? StateReader(state).head.flushes {
+            doubted.formUnion(flushes.filter { $0 > course.end && !course.arrived.covers($0) }.map(\.replica))
+        }
         // If the target is this node's own write, ignore the state: everything that the write removed precedes it in
         // the log.
         if let lastFrame, replayer.hasWritten(as: lastFrame.replica) { return }

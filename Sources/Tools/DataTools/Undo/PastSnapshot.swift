@@ -131,6 +131,7 @@ final class PastSnapshot: SnapshotSource {
             let outcome = other.state(index).withView { best.partitions[index].pointee.joinState($0, &context) }
             guard case .joined = outcome else { throw .corrupt("the copies of partition \(index) cannot be merged") }
         }
+        best.partitions[index].pointee.removeOverruledValuesWithoutFrames(&context)
         return best
     }
 
