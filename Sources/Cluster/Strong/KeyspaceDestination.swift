@@ -34,6 +34,8 @@ public final class KeyspaceDestination: RemoteDestination {
     private let loop: Int
     private let tracker: RequestTracker
     private var subscriptions = CacheSubscriptions()
+    /// The cache keyspaces, as of a `KeyspaceRegistry.generation`.
+    private var caches: (generation: UInt64, ids: Set<KeyspaceID>) = (0, [])
     private var slots: [Slot] = []
     private var freeSlots: [Int] = []
     private var slotsByClient: [ObjectIdentifier: Int] = [:]
@@ -74,7 +76,7 @@ public final class KeyspaceDestination: RemoteDestination {
         }
         let slot = slotsByClient[ObjectIdentifier(client)] ?? occupy(Slot(), for: client)
         var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: slot))
-        var mode = batch.readMode
+        var mode = readMode(of: batch, in: id)
         slots[slot].pieces = [first]
         switch batch.purpose {
         case .commands, .relay, .restitution: slots[slot].pieces = batch.pendingPieces(from: first, in: id)
@@ -112,6 +114,15 @@ public final class KeyspaceDestination: RemoteDestination {
         if let start = batch.scriptMilliseconds {
             tracker.watchScript(requestSlot: slot, unixMilliseconds: start, now: now)
         }
+    }
+
+    private func readMode(of batch: RemoteBatch, in id: KeyspaceID) -> ReadMode {
+        guard batch.readMode == .unchosen else { return batch.readMode }
+        if case let generation = node.cluster.keyspaces.generation, generation != caches.generation {
+            caches = (generation, Set(node.cluster.keyspaces.map.keyspaces.filter(\.definition.isCache).map(\.id)))
+        }
+        guard case .commands = batch.purpose, caches.ids.contains(id) else { return .consistent }
+        return .local
     }
 
     /// Sends the call to the keyspace's owner. `completion` gets the answer, or nil if none comes in time.

@@ -58,6 +58,7 @@ final class KeyspaceOwner {
     /// While keys keep expiring, reads cause at most one log entry in this interval.
     private static let readTimeMillisecondsMax: Int64 = 10
     private static let batchBytesMax = 4 << 20
+    private static let evictedKeysPerSliceMax = 128
 
     init(ballot: Ballot, state: KeyspaceState, scope: KeyspaceScope, clock: LogClock, runner: RequestExecutor) {
         self.clock = clock
@@ -187,11 +188,34 @@ final class KeyspaceOwner {
             state.partition.pointee.writeAmendments(&runner.context.pointee)
             runner.executor.commitOne(0)
         }
-        let hasMore = state.maintain(runner.context, sweeps: sweeps)
+        let evicts = evict()
+        let hasMore = state.maintain(runner.context, sweeps: sweeps) || evicts
         runner.executor.notifyListeners()
         if hasEntry { scope.changedKeys += timedWaiters.flatMap(\.keys) }
         runner.serveChangedKeys()
         return hasMore
+    }
+
+    /// Evicts a slice of a cache keyspace's keys if memory is short. The removals are frames of the next entry, so every
+    /// copy loses the same keys. Returns whether more have to go.
+    private func evict() -> Bool {
+        guard state.definition.isCache, state.holdsKeys, !state.isClosed, !state.conversion.holdsClients else {
+            return false
+        }
+        let partition = state.partition
+        let node = runner.node
+        for _ in 0..<Self.evictedKeysPerSliceMax {
+            guard runner.fullVoter != nil || node.memory.needsEviction(fromCacheOfBytes: partition.pointee.usedBytes)
+            else { return false }
+            var sampler = EvictionSampler(node.memory.evictionPolicy)
+            sampler.sample(&partition.pointee, keysMax: node.memory.evictionSamples, &runner.context.pointee)
+            guard let candidate = sampler.best else { return false }
+            probe("an owner evicts")
+            candidate.evict(from: partition, runner.context)
+            runner.executor.commitOne(0)
+        }
+        // A full voter reports its room only after it has applied these removals.
+        return runner.fullVoter == nil
     }
 
     // MARK: Requests
@@ -221,6 +245,7 @@ final class KeyspaceOwner {
         if client.watch != request.watch || request.intent == .release { runner.unwatch(id.slotKey, &client.watch) }
         client.id = id
         client.sender = queued.sender
+        if request.mayWrite { _ = evict() }
         let frameBytes = runner.frames.bytes.count
         switch run(request, &client, failure: failure) {
         case .blocked(let waiter):

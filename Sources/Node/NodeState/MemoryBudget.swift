@@ -127,7 +127,15 @@ public struct MemoryBudget: ~Copyable, Sendable {
         data.subtract(partition.pointee.usedBytes, ordering: .relaxed)
     }
 
-    /// Whether writes to strong keys have to be refused for lack of memory. Strong keys are never evicted. Under an
+    /// Whether a cache keyspace of this size has to give up keys. It does so before the node reaches its limit, and so
+    /// before CRDT keys are evicted, as long as it is larger than they are or they cannot be evicted.
+    public func needsEviction(fromCacheOfBytes bytes: Int) -> Bool {
+        guard isAbove(.writer), evictionPolicy != .noEviction, !canSpill else { return false }
+        let crdtBytes = dataBytes - strongBytes.load(ordering: .relaxed)
+        return bytes >= crdtBytes || hasEvictionFailed.load(ordering: .relaxed) || isFullForStrongKeys
+    }
+
+    /// Whether writes to strong keys have to be refused for lack of memory. Only a cache keyspace evicts. Under an
     /// eviction policy the node is always near its limit, so their writes are refused only once evicting CRDT keys has
     /// stopped making room.
     public var isFullForStrongKeys: Bool {

@@ -86,7 +86,7 @@ public final class RemoteBatch {
         self.statistics = statistics
         database = context.database
         tokens = caller.session.pointee.tokens
-        readMode = caller.session.pointee.strong.readMode
+        readMode = caller.session.pointee.readMode
         if case .keyspace(let id) = caller.session.pointee.watch { watchedKeyspace = id }
         isOfPlainSession = !caller.session.pointee.needsSlowPath
         start = (caller.reply.pointee.mark, caller.reply.pointee.outputBytes)

@@ -1,8 +1,10 @@
 /// A2.KEYSPACE and A2.READ: creating, inspecting and operating strong keyspaces.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Consensus
 import A2NodeState
+import A2PeerWire
 import A2RESP
 
 private let changing: CommandFlags = [.admin, .noScript, .noMulti]
@@ -17,16 +19,16 @@ let keyspaceCommands: [Command] = [
             Command(
                 name: "ADOPT", arity: -3, impact: .administers, flags: changing,
                 arguments:
-                    "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]] [PAUSE milliseconds] [FORCE]",
+                    "name [DB index] [PREFIX prefix] [CACHE] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]] [PAUSE milliseconds] [FORCE]",
                 summary:
                     "Creates a keyspace as CREATE does, and moves the existing keys into it while clients use them. Their commands wait for a few round trips at the end. It changes nothing if that would take longer than PAUSE, or, without FORCE, if a client uses these keys together with others.",
                 since: "0.10.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
                 conflict: "all members must be up", handler: create),
             Command(
                 name: "CREATE", arity: -3, impact: .administers, flags: changing,
-                arguments: "name [DB index] [PREFIX prefix] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]]",
+                arguments: "name [DB index] [PREFIX prefix] [CACHE] [COMMIT <GLOBAL | LOCAL>] [VOTERS node [node ...]]",
                 summary:
-                    "Makes the keys with a prefix strong, or without PREFIX a whole database. No such key may exist yet (see ADOPT), and all members must be up. Every region gets a copy. With three regions, the loss of one costs nothing. With two, one of them commits: its loss stops the keyspace, and RECOVER in the other may lack the last writes. GLOBAL then waits for both regions, so it stops while either is down, and loses no write. LOCAL waits only for the owner's region, whose loss may take the last writes.",
+                    "Makes the keys with a prefix strong, or without PREFIX a whole database. No such key may exist yet (see ADOPT), and all members must be up. Every region gets a copy. With CACHE, plain reads use that copy and may lag, and keys are evicted by maxmemory-policy. With three regions, the loss of one costs nothing. With two, one of them commits: its loss stops the keyspace, and RECOVER in the other may lack the last writes. GLOBAL then waits for both regions, so it stops while either is down, and loses no write. LOCAL waits only for the owner's region, whose loss may take the last writes.",
                 since: "0.9.0", group: "a2", complexity: "O(N) on every node, for N keys in the database.",
                 conflict: "of two overlapping keyspaces at most one is created", handler: create),
             Command(
@@ -85,7 +87,7 @@ let keyspaceCommands: [Command] = [
         name: "A2.READ", arity: 2, impact: .reads, flags: [.noScript, .noMulti, .loading, .stale, .fast, .stateful],
         arguments: "<CONSISTENT | LOCAL | NEAREST>",
         summary:
-            "Chooses who answers this connection's reads of strong keys: the owner with a quorum, a voter of this region, or the nearest voter. The last two may lag, but never behind what the connection has seen.",
+            "Chooses who answers this connection's reads of strong keys: the owner with a quorum, a voter of this region, or the nearest voter. The last two may lag, but never behind what the connection has seen. The default is LOCAL in a cache keyspace, and otherwise CONSISTENT.",
         since: "0.9.0", group: "a2", categories: "@connection", handler: chooseReadMode),
 ]
 
@@ -164,6 +166,14 @@ private func create(_ call: inout Invocation) throws(CommandError) {
             index += 1
             continue
         }
+        if arguments.isWord(index, "cache") {
+            guard call.node.backlog.formatLevel >= .fourth else {
+                throw .fixed("ERR a cache keyspace needs format level 4: run a2 cluster upgrade")
+            }
+            definition.isCache = true
+            index += 1
+            continue
+        }
         guard index + 1 < arguments.count else { throw .syntax }
         var end = index + 2
         if arguments.isWord(index, "db") {
@@ -179,7 +189,7 @@ private func create(_ call: inout Invocation) throws(CommandError) {
         } else if definition.adoption != nil, arguments.isWord(index, "pause") {
             definition.adoption?.pauseMilliseconds = try call.pause(at: index + 1)
         } else if arguments.isWord(index, "voters") {
-            let options = ["db", "prefix", "commit", "voters", "pause", "force"]
+            let options = ["db", "prefix", "commit", "voters", "pause", "force", "cache"]
             end =
                 (index + 1..<arguments.count).first { options.contains(arguments[$0].string.lowercased()) }
                 ?? arguments.count
@@ -272,6 +282,7 @@ extension KeyspaceReport {
         let fields: KeyValuePairs<String, Value> = [
             "name": .text(definition.name), "id": .text(keyspace.id.description), "db": .number(definition.database),
             "prefix": .bytes(definition.prefix), "state": .text(state),
+            "cache": .number(definition.isCache ? 1 : 0),
             "commit-scope": .text(commitScope), "commit-requested": .text("\(definition.scope)"),
             "owner": .number(status?.owner.map { Int($0) }),
             "owner-mode": .text(configuration?.pinnedOwner == nil ? "auto" : "pinned"),

@@ -134,7 +134,7 @@ private func reset(_ call: inout Invocation) throws(CommandError) {
     call.session.replyMode = .on
     call.session.isNoEvict = false
     call.session.isNoTouch = false
-    call.session.strong.readMode = .consistent
+    call.session.strong.readMode = .unchosen
     call.session.spread.readsAtAnyHolder = false
     call.session.spread.seesWholeKeyspace = false
     call.session.consistency = nil

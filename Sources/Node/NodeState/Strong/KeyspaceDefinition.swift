@@ -8,6 +8,8 @@ public struct KeyspaceDefinition: Equatable, Sendable {
     public var database: Int
     public var prefix: [UInt8]
     public var scope = CommitScope.automatic
+    /// Plain reads use a copy in the client's region, and the owner may evict keys. It needs format level 4.
+    public var isCache = false
     /// The first voters, if the operator has named them.
     public var namedNodes: [UInt8]?
     /// The same on every voter, so that a SCAN cursor survives a change of owner. Never shown to clients.
@@ -15,6 +17,8 @@ public struct KeyspaceDefinition: Equatable, Sendable {
     /// Set if the keyspace takes over the CRDT keys under its prefix.
     public var adoption: ConversionOrder?
 
+    /// The bit of `isCache` in the encoded scope.
+    private static let cacheBit: UInt8 = 128
     public static let countMax = 2048
     public static let nameBytesMax = 64
     public static let prefixBytesMax = 1024
@@ -69,7 +73,7 @@ public struct KeyspaceDefinition: Equatable, Sendable {
     public var encoded: [UInt8] {
         var bytes = ByteBuffer()
         bytes.appendCounted(Array(name.utf8))
-        bytes.append([UInt8(database), scope.rawValue])
+        bytes.append([UInt8(database), scope.rawValue | (isCache ? Self.cacheBit : 0)])
         bytes.appendCounted(prefix)
         bytes.appendCounted(namedNodes ?? [])
         bytes.append(littleEndian: hashSeed)
@@ -86,9 +90,10 @@ public struct KeyspaceDefinition: Equatable, Sendable {
         let nodes = reader.lengthPrefixed().array
         namedNodes = nodes.isEmpty ? nil : nodes
         hashSeed = reader.littleEndian(UInt64.self)
+        isCache = scope & Self.cacheBit != 0
         if !reader.isAtEnd { adoption = ConversionOrder(reading: &reader) }
         guard reader.isValid, Self.isName(name), database < Limits.databasesMax,
-            let scope = CommitScope(rawValue: scope)
+            let scope = CommitScope(rawValue: scope & ~Self.cacheBit)
         else { return nil }
         self.scope = scope
     }

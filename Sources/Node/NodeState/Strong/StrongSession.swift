@@ -2,6 +2,8 @@
 import A2Consensus
 
 public enum ReadMode: Sendable {
+    /// The client has chosen none: `local` in a cache keyspace, and otherwise `consistent`.
+    case unchosen
     /// The owner answers, after a quorum has confirmed that it is still the owner.
     case consistent
     /// A voter of this region answers from its committed state.
@@ -35,7 +37,7 @@ public struct StrongSession: Sendable {
         case to(Keyspace)
     }
 
-    public var readMode = ReadMode.consistent
+    public var readMode = ReadMode.unchosen
     /// For a command that spans strong keyspaces and the CRDT keys: the keyspaces' replies, collected before the
     /// command runs here. Otherwise nil.
     public var gathered: [[UInt8]]?
@@ -48,4 +50,9 @@ public struct StrongSession: Sendable {
     public var distrustsClock = false
 
     public init() {}
+}
+
+extension Session {
+    /// A tracking client reads a cache keyspace at the owner, because it could not keep what a copy has answered.
+    public var readMode: ReadMode { strong.readMode == .unchosen && tracking != nil ? .consistent : strong.readMode }
 }

@@ -101,7 +101,7 @@ final class KeyspaceSurvey: Survey {
             "\(reading.label(ofReplica: "\($0.node)")) has a copy without a vote, with a lag of \($0.lagEntries)"
         }
         return [
-            "\(keyspace.name) \(keyspace.durability); with all voters up it survives \(keyspace.reply.text("survives"))"
+            "\(keyspace.name) \(keyspace.reply.amount("cache") > 0 ? "is a cache, and " : "")\(keyspace.durability); with all voters up it survives \(keyspace.reply.text("survives"))"
         ]
             + (keyspace.reply.text("region-loss").split(separator: "; ").map(String.init) + copies).map { "  " + $0 }
     }
