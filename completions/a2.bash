@@ -17,7 +17,7 @@ _a2() {
         return
     fi
     if [[ $COMP_CWORD -eq 1 ]]; then
-        words="demo serve status top console undo cluster bench backup snapshot migrate inspect report certificates generate completions version help --help --version"
+        words="demo serve status top console undo cluster bench backup snapshot migrate plan inspect report certificates generate completions version help --help --version"
         mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
         return
     fi
@@ -628,6 +628,19 @@ _a2() {
         esac
         [[ -n $words ]] || words="--into --db --strong --watch --check --cancel --back --accept-losses --source-address --force --ignore-obstacles --source-wins --pause --no-verify --writers-stopped --json -q --quiet --yes --no-input --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure -h --help"
         ;;
+    "plan "*)
+        case $previous in
+        --watch | -h | --host | -p | --port | -u | --uri | --user | -a | --password | --sni) return ;;
+        --node) words="$(a2 completions nodes 2>/dev/null) " ;;
+        -s | --socket) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --password-file) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cacertdir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
+        --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--watch --apply --json -q --quiet --yes --no-input --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --help"
+        ;;
     "inspect log")
         case $previous in
         --from | --to | --key | --replica | --partition | --limit) return ;;
@@ -814,7 +827,7 @@ _a2() {
         words="authority server client"
         ;;
     "help "*)
-        [[ -n $words ]] || words="a2-undo audit-failing backup backup-behind backup-check backup-fork backup-gap backup-held backup-incomplete bench big-key cache-thrashing caches-and-sessions catching-up certificate-expired certificate-expiring certificates change-not-applied changes client client-buffers-large client-stuck clients-dropped clients-waiting clock-ahead clock-behind cluster commands-failing completions conflicts conflicts-unchecked connections connections-low connections-refused console consumers-stopped copies-missing cpu-starved crashes data-flushed deletion-wins-inactive deletions-forgotten demo directory-lost disk-full disk-low disk-slow durability evicting-early failover files-damaged first-cluster following-redis generate glossary grpc guarantees handshakes-failing health-unknown help history-forked hot-key index-too-large inspect install isolated keys-disputed keys-diverged keyspace-damaged keyspace-loading keyspace-skipped kubernetes latency-high limits link-down link-flapping link-tunnelled logins-failing loop-stalled member-joining memory-full memory-low merge-stalled migrate monitor-running monitoring move-cancelled move-unfinished moves-without-memory moving-from-redis network-of-node next-start-fails no-quorum node-cloned node-crashed node-refused node-stalled node-unreachable not-ready open-files-exhausted other-cluster overloaded partition partitions-moving partitions-unavailable peer-port-closed placement-uneven quotas-denied replace replication replication-lag report restore-incomplete running-out script-slow search secrets-not-rotated security serve settings-differ snapshot snapshot-failed source-lost spread stability stability-stalled status strong tier tier-blocking tier-low tier-unsettled top two-machines undo upgrade version voter-down votes-pending write-undecodable writes-refused writes-uncertain -h --help"
+        [[ -n $words ]] || words="a2-undo audit-failing backup backup-behind backup-check backup-fork backup-gap backup-held backup-incomplete bench big-key cache-thrashing caches-and-sessions catching-up certificate-expired certificate-expiring certificates change-not-applied changes client client-buffers-large client-stuck clients-dropped clients-waiting clock-ahead clock-behind cluster commands-failing completions conflicts conflicts-unchecked connections connections-low connections-refused console consumers-stopped copies-missing cpu-starved crashes data-flushed deletion-wins-inactive deletions-forgotten demo directory-lost disk-full disk-low disk-slow durability evicting-early failover files-damaged first-cluster following-redis generate glossary grpc guarantees handshakes-failing health-unknown help history-forked hot-key index-too-large inspect install isolated keys-disputed keys-diverged keyspace-damaged keyspace-loading keyspace-skipped kubernetes latency-high limits link-down link-flapping link-tunnelled logins-failing loop-stalled member-joining memory-full memory-low merge-stalled migrate monitor-running monitoring move-cancelled move-unfinished moves-without-memory moving-from-redis network-of-node next-start-fails no-quorum node-cloned node-crashed node-refused node-stalled node-unreachable not-ready open-files-exhausted other-cluster overloaded partition partitions-moving partitions-unavailable peer-port-closed placement-uneven plan quotas-denied replace replication replication-lag report restore-incomplete running-out script-slow search secrets-not-rotated security serve settings-differ snapshot snapshot-failed source-lost spread stability stability-stalled status strong tier tier-blocking tier-low tier-unsettled top two-machines undo upgrade version voter-down votes-pending write-undecodable writes-refused writes-uncertain -h --help"
         ;;
     esac
     mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")

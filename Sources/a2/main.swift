@@ -31,6 +31,7 @@ private func run(_ words: [String]) -> Int32 {
         case "backup": return BackupMain.run(arguments)
         case "snapshot": return SnapshotMain.run(arguments)
         case "migrate": return MigrateMain.run(arguments)
+        case "plan": return PlanMain.run(arguments)
         case "cluster": return ClusterMain.run(arguments)
         case "certificates": return CertificatesMain.run(arguments)
         case "generate": return try generate(arguments)

@@ -129,6 +129,9 @@ extension EndToEnd {
             0 top NODE
             3 top NOBODY
             4 top GUARDED
+            0 plan --watch 0 --node NODE
+            2 plan NODE --apply
+            3 plan --node NOBODY
             2 migrate
             3 migrate NOBODY --into NODE
             2 bench linearizable extra

@@ -6,7 +6,7 @@ import A2Options
 
 extension Subcommand {
     public static let all: [Subcommand] = [
-        demo, serve, status, top, console, undo, cluster, bench, backup, snapshot, migrate, inspect, report,
+        demo, serve, status, top, console, undo, cluster, bench, backup, snapshot, migrate, plan, inspect, report,
         certificates, generate,
         Subcommand(
             "completions", "Print completions for a shell.", operands: "bash|zsh|fish", operandsMin: 1, operandsMax: 1,

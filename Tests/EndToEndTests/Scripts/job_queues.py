@@ -3,8 +3,8 @@
     job_queues.py A2 [--jobs N] [--faults | --cure] [sidekiq] [celery] [bullmq]
 
 Producers and workers use all three nodes. With --faults they use two, and the third, which is pinned as the owner,
-is killed, paused and cut off in turn. With --cure they begin on the CRDT keys of two nodes, and the command that the
-finding names has to stop jobs from running twice. Needs Debian's ruby-sidekiq, and celery[redis] and bullmq from PyPI.
+is killed, paused and cut off in turn. With --cure they begin on the CRDT keys of two nodes, and a2 plan --apply
+has to stop jobs from running twice. Needs Debian's ruby-sidekiq, and celery[redis] and bullmq from PyPI.
 """
 import argparse, collections, contextlib, itertools, os, re, shutil, signal, subprocess, sys, tempfile, threading, time
 
@@ -142,8 +142,6 @@ def cure(name, cluster, a2):
         for own in variables.values():
             subprocess.run([interpreter, file, str(enqueued), str(enqueued + 50)], env=os.environ | own, check=True, capture_output=True)
             enqueued += 50
-    def console(line):
-        return subprocess.run([a2, 'console', '-p', str(cluster.numbered[1].port), '-c', line], capture_output=True, text=True).stdout
     def drain():
         end = time.monotonic() + 120
         while len(counts()) < enqueued and time.monotonic() < end: time.sleep(0.5)
@@ -152,19 +150,16 @@ def cure(name, cluster, a2):
     for _ in range(4):
         produce()
         if before := drain(): break
-    advice = re.search(r'A2\.KEYSPACE ADOPT.*', console(':top'))
-    command, replies = advice[0] if advice else 'A2.KEYSPACE ADOPT db0', []
-    adoption = threading.Thread(target=lambda: replies.append(console(command).strip()))
-    adoption.start()
-    while adoption.is_alive(): produce()
+    plan = Process(['plan', '--apply', '--yes', '-p', cluster.numbered[1].port], 'log-plan', command=[a2])
+    while plan.process.poll() is None: produce()
     first_cured = enqueued
     produce()
     after = [number for number in drain() if number >= first_cured]
     errors = [line for node in variables for line in open(f'log-worker-{node}') if re.search('CROSSKEYSPACE|TRYAGAIN|UNCERTAIN|NOQUORUM|ERR ', line)]
     lost = enqueued - len(counts())
-    print(f'{name}: {len(before)} jobs ran twice; advice: {advice and command}: {replies}; '
+    print(f'{name}: {len(before)} jobs ran twice; a2 plan exits with {plan.process.returncode}; '
           f'then {len(after)} ran twice, {lost} of {enqueued} lost, errors: {errors[:3]}', flush=True)
-    return (advice or not before) and replies == ['OK'] and not (after or lost or errors)
+    return plan.process.returncode == 0 and not (after or lost or errors)
 
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)

@@ -1,5 +1,7 @@
 /// The detection of conflicts, and session tokens.
+import A2Base
 import A2CRDT
+import A2NodeState
 import A2RESP
 import A2RESPClient
 import A2Simulator
@@ -19,12 +21,8 @@ extension SimulatedCluster {
         expect(found == expected.sorted(), "the conflicts are \(found)")
     }
 
-    /// The A2.KEYSPACE ADOPT command that the health finding of node 2 recommends; nil if there is none.
-    fileprivate func cure() -> String? {
-        ask(self[2], "A2.HEALTH").leaves.lazy.compactMap { text in
-            text.firstRange(of: ": a2 console A2.KEYSPACE ADOPT").map { String(text[$0.lowerBound...].dropFirst(13)) }
-        }.first
-    }
+    /// Whether node 2 has the finding that refers to `a2 plan`.
+    fileprivate var advisesPlan: Bool { ask(self[2], "A2.HEALTH").leaves.contains { $0.hasSuffix(": a2 plan") } }
 
     /// Commands are separated by semicolons.
     fileprivate func run(_ lines: String, at node: Int) {
@@ -95,11 +93,11 @@ private struct Recipe {
         Recipe("hugenumber", after: "JSON.SET K $ [1e25]", "JSON.NUMINCRBY K $[0] 1e25", is: "lost"),
         Recipe("hugefloat", after: "SET K 1e25", "INCRBYFLOAT K 1e25", is: "lost"),
         Recipe("hugefield", after: "HSET K f 1e25", "HINCRBYFLOAT K f 1e25", is: "lost"),
-        Recipe("zcard", "lua r('zcard','K') r('zadd','K',5,'WHO')", is: "lost"),
-        Recipe("zcount", after: due, "lua r('zcount','K',0,9) r('zadd','K',5,'WHO')", is: "lost"),
+        Recipe("zcard", "lua r('zcard','K') r('zadd','K',5,'WHO')", is: "limit"),
+        Recipe("zcount", after: due, "lua r('zcount','K',0,9) r('zadd','K',5,'WHO')", is: "limit"),
         Recipe("members", "lua r('smembers','K') r('sadd','K','WHO')", is: "lost"),
-        Recipe("llen", after: list, "lua r('llen','K') r('rpush','K','WHO')", is: "lost"),
-        Recipe("xlen", after: group, "lua r('xlen','K') r('xadd','K','*','f','WHO')", is: "lost"),
+        Recipe("llen", after: list, "lua r('llen','K') r('rpush','K','WHO')", is: "limit"),
+        Recipe("xlen", after: group, "lua r('xlen','K') r('xadd','K','*','f','WHO')", is: "limit"),
         Recipe("pttl", "lua r('pttl','K') r('psetex','K',60000,'WHO')", is: "granted"),
         Recipe("otherkey", "lua r('exists','{K}gate') r('set','K','WHO')", is: "lost"),
         Recipe("otherfield", after: "HSET K f 1", "lua r('hget','K','f') r('hset','K','g',1)", is: "lost"),
@@ -130,7 +128,7 @@ private struct Recipe {
             + "EVAL redis.call('exists',KEYS[1])redis.call('hincrby',KEYS[1],'\(who)',1) 1 mutex:a"
     }
 
-    @Test("Each kind is counted once, and the finding's command ends the finding") func kinds() {
+    @Test("Each kind is counted once, and the finding ends once the keys are strong") func kinds() {
         simulate(Layout(regions: [2]), mutation: Faults.countsConflictsOnBothSides, symptom: "conflicts are") {
             cluster in
             cluster.runApart(after: Self.setup, Self.claims(by: "a"), Self.claims(by: "b"))
@@ -141,12 +139,9 @@ private struct Recipe {
                 "script: lost 1",
                 "plain: overwritten 1",
             ])
-            cluster.expect(
-                cluster.cure()?.contains(" DB 0 PREFIX ") == true, "the cure is \(cluster.cure() ?? "missing")")
-            cluster.run("MULTI;SADD lists a;LPUSH list:a 1;SET both:a 2;EXEC", at: 2)
-            cluster.expect(cluster.cure() == "A2.KEYSPACE ADOPT db0 DB 0", "the cure leaves out keys")
-            cluster.expect(cluster.cure() ?? "PING", at: 1, gives: "OK")
-            cluster.expect(cluster.cure() == nil, "the finding outlasts the cure")
+            cluster.expect(cluster.advisesPlan, "there is no finding")
+            cluster.expect("A2.KEYSPACE ADOPT db0 DB 0", at: 1, gives: "OK")
+            cluster.expect(!cluster.advisesPlan, "the finding remains although the keys are strong")
         }
     }
 
@@ -170,46 +165,37 @@ private struct Recipe {
             }
             // Node 2 keeps its claim on the key until every member has its write, which this cut prevents.
             cluster.cutting([cluster.network.path(from: 2, to: 1)]) {
-                cluster.wait { cluster.cure() == nil ? "no conflict" : nil }
+                cluster.wait { cluster.advisesPlan ? nil : "no conflict" }
                 client.call("INCR limit:1")
             }
             cluster.expectConflicts([])
         }
     }
 
-    @Test(
-        "The cure covers the keys that are used together and no more, and prevents the next conflict",
-        arguments: [
-            ("app:lock:order:#", "PING", "PREFIX app:lock:order:"), ("lock-#", "PING", "PREFIX lock-"),
-            ("cronlock", "PING", "PREFIX cronlock"),
-            ("app:lock:#", "MSET app:lock:x 1 app:owner 1", "PREFIX app:"),
-            ("lock:#", "MSET lock:x 1 owner 1", "db0 DB 0"),
-        ])
-    func cures(key: String, other: String, wanted: String) {
-        simulate(Layout()) { cluster in
-            cluster.ask(cluster[1], "A2.KEYSPACE CREATE mail PREFIX app:mail:")
-            let locks = (1...2).map { "SET \(key.replacing("#", with: "\($0)")) 1 NX PX 3000" }.joined(separator: ";")
-            // Repeats the transaction often, because the node examines only a sample of the commands.
-            cluster.run(Array(repeating: "MULTI;\(other);EXEC", count: 300).joined(separator: ";"), at: 2)
-            cluster.runApart(after: "SET app:mail:1 kept", locks, locks)
-            cluster.wait { cluster.cure() == nil ? "no finding" : nil }
-            let cure = cluster.cure() ?? ""
-            cluster.expect(cure.hasSuffix(wanted), "the cure is \(cure)")
-            cluster.pass(milliseconds: 3000)
-            if other != "PING" {
-                let advice = cluster.ask(cluster[2], "A2.HEALTH").leaves
-                cluster.expect(advice.contains { $0.contains("covers the keyspaces mail:") }, "no keyspace is named")
-                cluster.expect(cure, at: 1, gives: "ERR the keys overlap")
-                cluster.ask(cluster[1], "A2.KEYSPACE RELEASE mail")
+    @Test("A script that may have passed a limit causes no warning") func limit() {
+        simulate(Layout(regions: [2])) { cluster in
+            let push = Recipe("queue", "lua r('llen','K') r('rpush','K','WHO')", is: "limit")
+            cluster.runApart(after: "PING", push.text(push.commands, by: "a"), push.text(push.commands, by: "b"))
+            cluster.expectConflicts(["queue: limit 1"])
+            cluster.expect(!cluster.advisesPlan, "there is a finding")
+        }
+    }
+
+    @Test("One use of keys together among many other commands is recorded") func groups() {
+        simulate(Layout(regions: [2])) { cluster in
+            func groups() -> [String] {
+                var summary = WorkloadSummary()
+                cluster.ask(cluster[2], "A2.CONFLICTS GROUPS").bytes?.withView { summary.add(encoded: $0) }
+                return summary.uses.map { $0.prefixes.map(\.text).joined(separator: " ") }
             }
-            cluster.expect(cure, at: 1, gives: "OK")
-            let next = "SET \(key.replacing("#", with: "3")) 1 NX"
-            cluster.cutting(cluster.paths(cluster[3])) {
-                cluster.ask(cluster[1], next)
-                cluster.expect(cluster.client(3).call(next).isError, "an isolated node grants the lock")
+            let usual = Array(repeating: "MSET a:1 x a:2 y;MGET a:1 b:1;DEL a:1 c:1", count: 300).joined(separator: ";")
+            let rare = "MULTI;SET a:1 x;INCR b:1;EXEC;RENAME a:1 c:1;EVAL redis.call('incr','e:1') 1 d:1"
+            for _ in 0..<2 {
+                cluster.run([usual, rare, usual].joined(separator: ";"), at: 2)
+                cluster.expect(groups() == ["a: b:", "a: c:", "d: e:"], "the groups are \(groups())")
+                cluster.ask(cluster[2], "A2.CONFLICTS RESET")
+                cluster.expect(groups().isEmpty, "RESET has left groups")
             }
-            cluster.expect("GET app:mail:1", at: 2, gives: "kept")
-            cluster.expect(cluster.ask(cluster[2], "A2.KEYSPACE OF app:mail:1") != .null, "a key is no longer strong")
         }
     }
 

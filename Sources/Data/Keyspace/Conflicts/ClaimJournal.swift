@@ -378,10 +378,10 @@ extension KeyHandle {
     }
 
     /// Claims the cells that the current frame writes, unless a read of this key gives them a more exact claim.
-    public func claimDependentWrite(by client: UInt64) {
+    public func claimDependentWrite(as kind: Conflict.Kind, by client: UInt64) {
         partition.pointee.claims.addFallback(
             .init(
-                keyHash: claimHash, elementHash: 0, client: client, kind: .lost, scope: .cells, awaitsWrite: false,
+                keyHash: claimHash, elementHash: 0, client: client, kind: kind, scope: .cells, awaitsWrite: false,
                 isFallback: true))
     }
 

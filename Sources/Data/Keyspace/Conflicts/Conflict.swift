@@ -11,6 +11,8 @@ public final class Conflict: Sendable {
         case taken
         /// A write depended on a value that another node was changing.
         case lost
+        /// Both nodes counted elements and then added one. Nothing is lost, but together they may have passed a limit.
+        case limit
         /// A different value has lost to a later one.
         case overwritten
     }

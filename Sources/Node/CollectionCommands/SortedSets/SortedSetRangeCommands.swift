@@ -82,8 +82,8 @@ private func count(
     _ name: StaticString, summary: StaticString, since: StaticString, kind: MemberRange.Kind
 ) -> Command {
     Command(
-        name: name, arity: 4, flags: [.readOnly, .fast], keys: [.one("RO ACCESS")], arguments: "key min max",
-        summary: summary, since: since, group: "sorted-set",
+        name: name, arity: 4, flags: [.readOnly, .fast], claims: .readsSize, keys: [.one("RO ACCESS")],
+        arguments: "key min max", summary: summary, since: since, group: "sorted-set",
         complexity: "O(log N) for a sorted set of N members, however many match."
     ) { (call) throws(CommandError) in
         let range = try MemberRange(kind, call.arguments[2], call.arguments[3])

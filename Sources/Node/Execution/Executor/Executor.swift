@@ -40,6 +40,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     var expiredSearches = [ExpiredSearch(.young), ExpiredSearch(.all)]
     var evictions = EvictionChooser()
     var spiller = Spiller()
+    private var keyGroup = KeyGroupRecorder()
     /// Under a memory limit: the partitions whose search indexes may lack writes of this executor.
     var unindexed = PartitionSet()
     let scratch: ScratchClient
@@ -134,6 +135,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             commitHeld()
             return .handOver(held)
         }
+        if !command.pointee.hasSingleKey, !command.pointee.spread.splitsAcrossKeyspaces { noteKeys(of: call) }
         context.pointee.drafts = !command.pointee.hasSingleKey && command.pointee.flags.contains(.write)
         if command.pointee.hasSingleKey {
             held.forEach { context.pointee.drafts = partitions[$0].pointee.hasWaiters && isAwaited(call, in: $0) }
@@ -153,6 +155,14 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         return call.effect
     }
 
+    /// Adds the call's keys to those that are used together until the next `commitHeld`. A node without peers has no
+    /// conflicts to plan for, and a strong keyspace has its keys together already.
+    @inline(__always)
+    mutating func noteKeys(of call: borrowing Invocation) {
+        guard call.command.pointee.hasKeys, !partitions[0].pointee.isStandalone else { return }
+        keyGroup.add(call.command, call.arguments, database: call.session.database)
+    }
+
     /// The partitions of the keys a call names.
     public func partitions(of command: Command.Reference, _ arguments: Arguments) -> PartitionSet {
         command.pointee.hasSingleKey
@@ -164,6 +174,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// the draft, notifies the listeners, and releases the held partitions.
     mutating func commitHeld() {
         let serves = context.pointee.drafts
+        keyGroup.endGroup(on: node)
         if serves { serveWaiters() }
         let written = held
         var count = 0
@@ -357,8 +368,5 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             call.command, arguments: call.arguments, database: call.session.database, partitions: node.partitions,
             pace: &samplePace)
         if loadSampler.needsNext { samplePace.sampleNext() }
-        if !call.command.pointee.hasSingleKey {
-            node.health.conflicts.noteKeys(call.command, call.arguments, call.session)
-        }
     }
 }

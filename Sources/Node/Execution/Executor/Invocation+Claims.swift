@@ -35,15 +35,15 @@ extension Invocation {
         if key.isStandalone { return }
         // The command may run for a blocked client.
         let client = serving?.pointee.waiter.client.client ?? session.id
-        if rule.reads {
-            session.scriptReads?.add(rule, keyHash: key.hash)
-        } else if session.scriptReads?.influencesWrite(ofKeyHash: key.hash) == true {
-            key.claimDependentWrite(by: client)
+        if rule.reads { session.scriptReads?.add(rule, keyHash: key.hash) }
+        let kind: Conflict.Kind = session.scriptReads == .sizes ? .limit : .lost
+        if !rule.reads, session.scriptReads?.influencesWrite(ofKeyHash: key.hash) == true {
+            key.claimDependentWrite(as: kind, by: client)
         }
         switch rule {
         case .none, .byOption: return
         case .readsKey, .readsSize:
-            return key.claim(session.scriptReads == nil ? .cells : .key, as: .lost, awaitsWrite: true, by: client)
+            return key.claim(session.scriptReads == nil ? .cells : .key, as: kind, awaitsWrite: true, by: client)
         case .readsElements:
             for index in 2..<arguments.count {
                 key.claim(.cells, as: .lost, element: arguments[index], awaitsWrite: true, by: client)

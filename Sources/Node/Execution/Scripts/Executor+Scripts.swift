@@ -39,6 +39,7 @@ extension Executor {
         do throws(CommandError) {
             guard let (host, lua) = openLua() else { throw .fixed("ERR Scripts are turned off on this node") }
             let script = try ScriptCall(call.command, call.arguments)
+            noteKeys(of: call)
             beginLua(script.kind, call, host)
             defer { endLua(host) }
             if let code = try code(of: script, call, lua) {

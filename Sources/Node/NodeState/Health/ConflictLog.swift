@@ -1,25 +1,23 @@
-/// The conflicts that this node has counted, by family of keys, and the keys that clients use together.
+/// The conflicts that this node has counted, by key prefix, and the keys that clients use together.
 /// All times are monotonic milliseconds.
 import A2Base
 import A2Keyspace
+import Synchronization
 
 public final class ConflictLog: Sendable {
     public struct Row: Sendable {
-        /// The family of the row's keys; see `WorkloadSummary.family`. It is `*` for the row that collects the rest
+        /// The `WorkloadSummary.stem` of the row's keys. It is `*` for the row that collects the rest
         /// once there are too many rows.
         public let prefix: WaitedKey
         public let kind: Conflict.Kind
         public fileprivate(set) var count = 0
         /// The newest comes last.
         public fileprivate(set) var samples: [Conflict] = []
-        /// The bytes with which all keys of its conflicts begin.
-        fileprivate var commonPrefix: [UInt8] = []
         fileprivate var recent = HourlyCount()
 
         public func countOfLastHour(now: Int64) -> Int { recent.sum(now: now) }
 
         fileprivate mutating func add(_ conflict: Conflict, now: Int64) {
-            commonPrefix = count == 0 ? conflict.key : WorkloadSummary.commonPrefix([commonPrefix, conflict.key])
             count += 1
             if samples.count == 4 { samples.removeFirst() }
             samples.append(conflict)
@@ -47,10 +45,11 @@ public final class ConflictLog: Sendable {
 
     private let table = Guarded<[RowKey: Row]>([:])
     private let groups = Guarded(WorkloadSummary())
+    /// The number of times that `groups` has been emptied.
+    let resetCount = Atomic(0)
     private let unchecked = Guarded((total: 0, recent: HourlyCount()))
 
     private static let rowsMax = 256
-    private static let groupKeysMax = 32
 
     public var rows: [Row] {
         table.withLock { Array($0.values) }.sorted { ($0.prefix, $0.kind.rawValue) < ($1.prefix, $1.kind.rawValue) }
@@ -70,6 +69,8 @@ public final class ConflictLog: Sendable {
 
     public func removeAll() {
         table.withLock { $0 = [:] }
+        groups.withLock { $0 = WorkloadSummary() }
+        resetCount.add(1, ordering: .relaxed)
         unchecked.withLock { $0.recent = HourlyCount() }
     }
 
@@ -77,7 +78,7 @@ public final class ConflictLog: Sendable {
         func key(_ prefix: [UInt8]) -> RowKey {
             RowKey(prefix: WaitedKey(database: conflict.database, name: prefix), kind: conflict.kind)
         }
-        let own = key(WorkloadSummary.family(of: conflict.key))
+        let own = key(WorkloadSummary.stem(of: conflict.key))
         table.withLock { table in
             // Overwrites are common, so they get only half of the rows. The rest is for the kinds of conflict that need
             // action.
@@ -91,7 +92,7 @@ public final class ConflictLog: Sendable {
     public func withdrawGrant(of key: ByteView, database: Int) {
         let name = key.array
         let place = RowKey(
-            prefix: WaitedKey(database: database, name: WorkloadSummary.family(of: name)), kind: .granted)
+            prefix: WaitedKey(database: database, name: WorkloadSummary.stem(of: name)), kind: .granted)
         table.withLock { table in
             guard var row = table[place], let sample = row.samples.lastIndex(where: { $0.key == name }) else { return }
             row.samples.remove(at: sample)
@@ -101,36 +102,8 @@ public final class ConflictLog: Sendable {
         }
     }
 
-    /// The narrowest prefix that covers the row's keys, and all keys that this node's clients use together with them.
-    public func protectingPrefix(for row: Row) -> [UInt8] {
-        let uses = groups.withLock { $0.uses }.filter { $0.database == row.prefix.database }
-        var prefix = WorkloadSummary.stem(of: row.commonPrefix)
-        while let split = uses.first(where: { use in
-            use.prefixes.contains { $0.starts(with: prefix) || prefix.starts(with: $0) }
-                && !use.prefixes.allSatisfy { $0.starts(with: prefix) }
-        }) {
-            let common = WorkloadSummary.commonPrefix(split.prefixes + [prefix])
-            prefix = Array(common.prefix(common.lastIndex(where: WorkloadSummary.isSeparator).map { $0 + 1 } ?? 0))
-        }
-        return prefix
-    }
+    /// The stems whose keys one command, transaction or script has used together on this node.
+    public var usedTogether: WorkloadSummary { groups.withLock { $0 } }
 
-    /// Samples which keys clients use together in one command or transaction, for `protectingPrefix`. Call it for a
-    /// sample of the commands that may have several keys.
-    public func noteKeys(_ command: CommandSpec.Reference, _ arguments: Arguments, _ session: borrowing Session) {
-        var keys: [[UInt8]] = []
-        func add(_ command: CommandSpec.Reference, _ arguments: Arguments) {
-            command.pointee.forEachKey(arguments) { index, _ in
-                if keys.count < Self.groupKeysMax { keys.append(arguments[index].array) }
-            }
-        }
-        if command.pointee.flags.contains(.runsTransaction) {
-            session.transaction?.forEach(add)
-        } else if !command.pointee.spread.splitsAcrossKeyspaces {
-            add(command, arguments)
-        }
-        guard keys.contains(where: { $0 != keys[0] }) else { return }
-        let use = WorkloadSummary.Use(.together, database: session.database, example: "", keys: keys)
-        groups.withLock { $0.add(use) }
-    }
+    func add(group use: WorkloadSummary.Use) { groups.withLock { $0.add(use) } }
 }

@@ -36,7 +36,7 @@ public struct WorkloadSummary: Sendable {
         public let database: Int
         /// The command that was seen first.
         public let example: String
-        /// For each family of keys, the bytes with which all its keys began.
+        /// For each stem, the bytes with which all its keys began.
         public fileprivate(set) var prefixes: [[UInt8]]
 
         public init(_ kind: Kind, database: Int, example: String, keys: [[UInt8]]) {
@@ -50,39 +50,54 @@ public struct WorkloadSummary: Sendable {
     private struct Identity: Hashable {
         let kind: Kind
         let database: Int
-        var families: [[UInt8]]
+        var stems: [[UInt8]]
     }
 
     public private(set) var uses: [Use] = []
     private var places: [Identity: Int] = [:]
 
     private static let prefixBytesMax = 200
+    /// A longer word is taken for an id.
+    private static let wordBytesMax = 20
     private static let usesMax = 1024
-    private static let familiesMax = 16
+    private static let stemsMax = 16
 
     public init() {}
 
-    /// The prefix by which keys are grouped: the key up to the first colon after a letter, or its `stem` if there is no
-    /// such colon.
-    public static func family(of key: [UInt8]) -> [UInt8] {
-        let start = key.prefix(prefixBytesMax).drop { $0 < 128 && !(97...122 ~= asciiLowercased($0)) }
-        return start.firstIndex(of: UInt8(ascii: ":")).map { Array(key[...$0]) } ?? stem(ofName: key[...])
+    /// The length of the prefix by which keys are grouped. It ends with a separator before the first word that looks like
+    /// an id, and at the second colon after a letter at the latest. A name without separators counts up to its first digit.
+    static func stemLength(of key: ByteView) -> Int {
+        var length = 0
+        var wordStart = 0
+        var digitCount = 0
+        var hasLetter = false
+        var hasColon = false
+        for index in 0..<min(key.count, prefixBytesMax) {
+            let byte = key[index]
+            guard hasColon ? byte == UInt8(ascii: ":") : isSeparator(byte) else {
+                if 48...57 ~= byte { digitCount += 1 } else { hasLetter = true }
+                if digitCount < 2, index - wordStart < wordBytesMax { continue }
+                return length > 0 || digitCount < 2 ? length : nameLength(of: key)
+            }
+            if hasLetter, digitCount > 0, digitCount == index - wordStart { return length }
+            length = index + 1
+            if hasColon { return length }
+            hasColon = hasLetter && byte == UInt8(ascii: ":")
+            wordStart = length
+            digitCount = 0
+        }
+        return length > 0 ? length : nameLength(of: key)
     }
 
-    /// The part that similar keys will share: up to the last separator before an id, which tends to have a digit.
-    static func stem(of key: [UInt8]) -> [UInt8] {
-        let family = family(of: key)
-        guard family.last == UInt8(ascii: ":") else { return family }
-        let rest = stem(ofName: key[family.count...])
-        return rest.last.map(isSeparator) == true ? family + rest : family
-    }
+    private static func nameLength(of key: ByteView) -> Int { key.raw.firstIndex { 48...57 ~= $0 } ?? key.count }
 
-    private static func stem(ofName name: ArraySlice<UInt8>) -> [UInt8] {
-        let words = name.prefix(prefixBytesMax / 2).prefix { !(48...57 ~= $0) }
-        return Array(words.lastIndex(where: isSeparator).map { words[...$0] } ?? words)
-    }
+    public static func stem(of key: [UInt8]) -> [UInt8] { Array(key.prefix(key.withView(stemLength))) }
 
-    static func isSeparator(_ byte: UInt8) -> Bool { ":-_./|".utf8.contains(byte) }
+    @inline(__always)
+    public static func isSeparator(_ byte: UInt8) -> Bool {
+        byte == UInt8(ascii: ":") || byte == UInt8(ascii: "_") || byte == UInt8(ascii: "|")
+            || UInt8(ascii: "-")...UInt8(ascii: "/") ~= byte
+    }
 
     public static func commonPrefix(_ keys: [[UInt8]]) -> [UInt8] {
         keys.dropFirst().reduce(keys.first ?? []) { common, key in zip(common, key).prefix { $0 == $1 }.map(\.0) }
@@ -90,14 +105,14 @@ public struct WorkloadSummary: Sendable {
 
     /// Merges a use into the summary. A summary that has reached its size limits gets coarser instead of growing.
     public mutating func add(_ seen: Use) {
-        let groups = Dictionary(grouping: seen.prefixes, by: Self.family).sorted {
+        let groups = Dictionary(grouping: seen.prefixes, by: Self.stem).sorted {
             $0.key.lexicographicallyPrecedes($1.key)
         }
-        var identity = Identity(kind: seen.kind, database: seen.database, families: groups.map(\.key))
+        var identity = Identity(kind: seen.kind, database: seen.database, stems: groups.map(\.key))
         var use = seen
         use.prefixes = groups.map { Self.commonPrefix($0.value) }
-        if groups.isEmpty || groups.count > Self.familiesMax || uses.count >= Self.usesMax && places[identity] == nil {
-            identity.families = []
+        if groups.isEmpty || groups.count > Self.stemsMax || uses.count >= Self.usesMax && places[identity] == nil {
+            identity.stems = []
             use.prefixes = [Self.commonPrefix(use.prefixes)]
         }
         if let place = places[identity] {

@@ -71,9 +71,15 @@ public enum ScriptReads: Equatable, Sendable {
     /// The script has only read whether one key exists. An increment of that key is then not taken to depend on the
     /// increments of other clients.
     case presence(keyHash: UInt64)
+    /// The script has only counted, as one that enforces a limit does.
+    case sizes
     case values
 
     public mutating func add(_ rule: ClaimRule, keyHash: UInt64) {
+        if rule == .readsSize, self == .nothing || self == .sizes {
+            self = .sizes
+            return
+        }
         let isPresence = rule == .readsPresence || rule == .readsProperty
         self = isPresence && !influencesWrite(ofKeyHash: keyHash) ? .presence(keyHash: keyHash) : .values
     }

@@ -4,6 +4,8 @@ import A2Commands
 import A2NodeState
 
 public struct WorkloadObserver {
+    /// The keys of the commands that `uses` was last given.
+    public private(set) var lastKeys: [[UInt8]] = []
     private var watchedKeys: [[UInt8]] = []
     /// The key that was last read as a whole. A later removal of one of its elements counts as the use of a queue.
     private var rangeKey: [UInt8]?
@@ -42,7 +44,9 @@ public struct WorkloadObserver {
                 var kind = kind(of: command, arguments, keys: keys, isAlone: commands.count == 1)
                 let rule = command.pointee.claims(in: arguments)
                 if rule.readsValue { readKeys.formUnion(keys) }
-                if rule.writes, !readKeys.isDisjoint(with: keys) { kind = kind ?? .conditionalUpdate }
+                // Counters merge, so an INCR of a key that a script has only found to exist needs no order.
+                let isCount = rule == .increments && scriptReads?.isPresence == true
+                if rule.writes, !isCount, !readKeys.isDisjoint(with: keys) { kind = kind ?? .conditionalUpdate }
                 if scriptReads?.addCall(rule, keys: keys) == true { kind = kind ?? .dependentWrite }
                 // A key that is created and then incremented is the counter of a rate limiter, so it is not a lock.
                 if rule == .increments { uses.removeAll { $0.kind == .lock && $0.prefixes == keys } }
@@ -64,6 +68,7 @@ public struct WorkloadObserver {
                 }
             }
         }
+        lastKeys = allKeys
         if let name = managingCommand?.uppercased(), !allKeys.isEmpty {
             uses.append(
                 WorkloadSummary.Use(.mixedTransaction, database: database, example: "MULTI with \(name)", keys: allKeys)
@@ -99,6 +104,8 @@ public struct WorkloadObserver {
 }
 
 extension ScriptReads {
+    fileprivate var isPresence: Bool { if case .presence = self { true } else { false } }
+
     /// Records one call of a script, and returns whether it is a write that may depend on the script's earlier reads.
     fileprivate mutating func addCall(_ rule: ClaimRule, keys: [[UInt8]]) -> Bool {
         let hashes = keys.map { key in key.withView { keyHash($0, seed: 0) } }

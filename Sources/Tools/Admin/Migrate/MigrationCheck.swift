@@ -218,7 +218,7 @@ struct MigrationCheck {
 
     /// Samples the source with MONITOR. Once a migration is under way the default is not to sample, because the nodes
     /// have recorded the commands that they forward.
-    private func readWorkload() throws -> WorkloadSummary {
+    private func readWorkload() throws -> PlanEvidence {
         let seconds =
             try tool.arguments.integer("watch", in: 0...86_400) ?? (status.phase == nil ? Self.watchSecondsDefault : 0)
         var sample = MonitorSample(source.databases)
@@ -229,30 +229,41 @@ struct MigrationCheck {
                     ? "\(sample.commandCount) commands were seen in \(seconds) s"
                     : "note: the source refuses MONITOR, so only the commands that the cluster forwards are checked")
         }
-        var workload = sample.workload
-        for status in try target.statuses() { status.reply["workload"]?.bytes?.withView { workload.add(encoded: $0) } }
-        return workload
+        for status in try target.statuses() {
+            status.reply["workload"]?.bytes?.withView { sample.evidence.workload.add(encoded: $0) }
+        }
+        for connection in source.connections {
+            try sample.evidence.scan(
+                NodeAccess.connect(connection.endpoint, tool: "migrate"), databases: source.databases)
+        }
+        return sample.evidence
     }
 
-    private mutating func judge(_ workload: WorkloadSummary, calls: [String: Int]) throws {
+    private mutating func judge(_ evidence: PlanEvidence, calls: [String: Int]) throws {
+        let workload = evidence.workload
         for use in workload.uses
         where use.kind == .mixedTransaction || use.kind == .acrossDatabases && !source.databases.isWhole {
-            report(obstacle: WorkloadVerdict.Finding(use: use, isSplit: false).text)
+            report(obstacle: use.text(isSplit: false))
         }
         let existing = try StrongChoice(status.list("existing")).keyspaces
-        let given = (existing + strong.keyspaces).outermost
-        let isSpread = target.survey.first.isSpread
-        let verdict = WorkloadVerdict(workload, keyspaces: given, isSpread: isSpread)
-        let proposed = verdict.proposals.filter { !existing.contains($0) }
-        let blocking = verdict.findings.filter(isObstacle)
-        for finding in blocking.prefix(Self.findingsShownMax) { report(obstacle: finding.text) }
-        for finding in verdict.findings.filter({ !isObstacle($0) }).prefix(Self.findingsShownMax) {
-            tool.print("note: \(finding.text)")
+        let plan = Plan(
+            evidence, keyspaces: (existing + strong.keyspaces).outermost, isSpread: target.survey.first.isSpread)
+        let findings = plan.uncuredUses
+        for finding in findings.filter(isObstacle).prefix(Self.findingsShownMax) {
+            report(obstacle: finding.use.text(isSplit: finding.isSplit))
         }
+        for finding in findings.filter({ !isObstacle($0) }).prefix(Self.findingsShownMax) {
+            tool.print("note: \(finding.use.text(isSplit: finding.isSplit))")
+        }
+        print(plan)
+        let proposed = plan.strongKeyspaces.filter { !existing.contains($0) }
+        let libraries = plan.rows.filter { $0.home == .strong && !$0.isInPlace && $0.question == nil }
         if strong.proposals == .accept {
-            let proven = WorkloadVerdict(workload, keyspaces: given, isSpread: isSpread, needsProof: true)
-            accept(proposed, isProven: proven.proposals == verdict.proposals)
-        } else if !verdict.findings.isEmpty {
+            accept(proposed, of: plan)
+        } else if !findings.isEmpty || !libraries.isEmpty {
+            if findings.isEmpty, strong.proposals == .ask, target.survey.members.count > 1 {
+                report(obstacle: "these need strong keys: \(libraries.flatMap(\.users).joined(separator: ", "))")
+            }
             tool.print("strong keys solve this: add " + proposed.map(\.strongOption).joined(separator: " "))
             if strong.proposals == .ask {
                 tool.print("--strong auto accepts such proposals, and --strong none declines them")
@@ -277,13 +288,24 @@ struct MigrationCheck {
         }
     }
 
-    /// Accepts the keyspaces that `--strong auto` proposes. Reports an obstacle instead if the need is not proven, if a
+    private func print(_ plan: Plan) {
+        guard plan.rows.contains(where: { !$0.isInPlace }) else { return }
+        let distances = RegionDistances(target.survey.members)
+        let owner = distances.bestOwnerRegion(callsByRegion: [:])
+        PlanTable(plan: plan, regions: distances.regions) { distances.latencies(of: $0.home, ownerRegion: owner) }
+            .print(tool)
+        guard plan.rows.contains(where: { !$0.isInPlace && $0.home != .strong }) else { return tool.print("") }
+        tool.print("\nThe switch creates only strong keyspaces. For the rest, run a2 plan --apply afterwards.\n")
+    }
+
+    /// Accepts the keyspaces that `--strong auto` proposes. Reports an obstacle instead if the plan has a doubt, if a
     /// keyspace would be a whole database, or if the cluster has fewer than three nodes.
-    private mutating func accept(_ proposed: [KeyspaceDefinition], isProven: Bool) {
+    private mutating func accept(_ proposed: [KeyspaceDefinition], of plan: Plan) {
         let new = proposed.filter { !strong.keyspaces.contains($0) }
         let options = proposed.map(\.strongOption).joined(separator: " ")
         let databases = new.filter(\.prefix.isEmpty).map { "\($0.database)" }.joined(separator: ", ")
-        var prices = isProven ? [] : ["only you can tell whether the reads of those scripts are conditions"]
+        let doubts = plan.rows.filter { new.contains($0.place) && ($0.question != nil || $0.isMixed) }
+        var prices = doubts.isEmpty ? [] : ["only you can settle the notes above"]
         if !databases.isEmpty {
             prices.append(
                 "some keys share no prefix that ends with a colon, so it would take all of database \(databases), "
@@ -303,9 +325,46 @@ struct MigrationCheck {
 
     /// Whether the finding prevents the migration. None does with `--strong auto`, and only a split one with `--strong
     /// none`. A cluster of one node has no conflicts, so fewer findings count there.
-    private func isObstacle(_ finding: WorkloadVerdict.Finding) -> Bool {
+    private func isObstacle(_ finding: (use: WorkloadSummary.Use, isSplit: Bool)) -> Bool {
         if strong.proposals == .accept { return false }
         return finding.isSplit
             || strong.proposals == .ask && (target.survey.members.count > 1 || finding.use.kind == .acrossSlots)
+    }
+}
+
+extension Plan {
+    /// The strong keyspaces that a switch has to create or keep. Unlike a running cluster, it can replace keyspaces by a
+    /// wider one.
+    var strongKeyspaces: [KeyspaceDefinition] { rows.filter { $0.home == .strong }.map(\.place).outermost }
+}
+
+extension Plan.Row {
+    fileprivate var isMixed: Bool { obstacles.contains { if case .mixes = $0 { true } else { false } } }
+}
+
+extension WorkloadSummary.Use {
+    /// `isSplit`: a strong keyspace covers only some of the keys, which would make this use fail.
+    fileprivate func text(isSplit: Bool) -> String {
+        let names = prefixes.prefix(4).map { Quoting.word(WorkloadSummary.stem(of: $0) + "*".utf8) }.joined(
+            separator: ", ")
+        let problem =
+            switch kind {
+            case _ where isSplit: "would get CROSSKEYSPACE, because only some of these keys would be strong"
+            case .lock: "is a lock, which two nodes could grant at once"
+            case .queue: "is a queue, whose jobs could run twice"
+            case .conditionalUpdate: "is a conditional update, which could succeed on two nodes at once"
+            case .dependentWrite: "follows a read in a script: if that is its condition, two nodes could both pass it"
+            case .together, .acrossSlots: "would get CROSSSLOT, because the cluster spreads its data"
+            case .acrossDatabases: "reaches another database, which --db does not allow"
+            case .mixedTransaction: "cannot be forwarded: send that command outside the transaction"
+            }
+        return "\(example) on \(names) in database \(database) \(problem)"
+    }
+}
+
+extension KeyspaceDefinition {
+    fileprivate var strongOption: String {
+        let isPlain = declaration.allSatisfy { $0.isLetter || $0.isNumber || "_.:-".contains($0) }
+        return "--strong " + (isPlain ? declaration : "'\(declaration)'")
     }
 }

@@ -202,7 +202,7 @@ public struct ClusterReading: Equatable {
     /// The subcommands that accept the flags of a connection.
     private static let connectingCommands = [
         "console", "undo", "report", "snapshot save", "cluster config", "cluster remove", "cluster rotate",
-        "backup run",
+        "backup run", "plan",
     ]
 
     /// The findings of `health`, with commands that reach the same node when they are pasted.

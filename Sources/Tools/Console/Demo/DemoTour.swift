@@ -99,7 +99,7 @@ struct DemoTour {
         ),
         (
             "A lock is granted twice",
-            "mutex: is in no strong keyspace, so two regions can both take the lock. a2 notices, and names the cure.",
+            "mutex: is in no strong keyspace, so two regions can both take the lock. a2 notices, and a2 plan names the cure.",
             [
                 .line(":cut ap"), .line("@eu SET mutex:mail eu NX"), .line("@ap SET mutex:mail ap NX"), .line(":heal"),
                 .replication, .line(":conflicts"),

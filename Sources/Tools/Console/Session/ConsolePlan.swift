@@ -36,7 +36,8 @@ struct ConsolePlan {
         var operands = arguments.operands
         try readEndpoint(arguments, environment, &operands)
         try readSettings(arguments, environment)
-        readConnectionFlags(arguments, hasOperand: operands.count < arguments.operands.count)
+        settings.connectionFlags = endpoint.connectionFlags(
+            arguments, isOperand: operands.count < arguments.operands.count)
         if let timeout = try arguments.duration("timeout") {
             guard timeout.milliseconds > 0 else { throw arguments.usage("--timeout: longer than 0") }
             timeoutMilliseconds = timeout.milliseconds
@@ -87,21 +88,6 @@ struct ConsolePlan {
         }
         if arguments.has("resp2"), arguments.has("resp3") { throw arguments.usage("-2 and -3 exclude each other") }
         version = arguments.has("resp2") ? .two : arguments.has("resp3") ? .three : .preferThree
-    }
-
-    /// The flags with which another command reaches the same node. A URI may contain a password, so it is not repeated.
-    private mutating func readConnectionFlags(_ arguments: ParsedArguments, hasOperand: Bool) {
-        var words: [String] = []
-        if let path = endpoint.socketPath {
-            words = ["-s", path]
-        } else if hasOperand || ["node", "uri", "host", "port"].contains(where: arguments.has) {
-            let isSaved = endpoint.name != nil || endpoint.security != nil
-            words = ["--node", (endpoint.scheme == .encrypted && !isSaved ? "rediss://" : "") + endpoint.label]
-        }
-        for flag in ["user", "password-file"] { words += arguments.value(flag).map { ["--" + flag, $0] } ?? [] }
-        if arguments.has("password") || arguments.has("askpass") { words.append("--askpass") }
-        if arguments.has("tls") { words.append("--tls") }
-        settings.connectionFlags = (words + ClientSecurity.givenFlags).map { " " + $0.shellWord }.joined()
     }
 
     /// Whether the first operand is a node. With --eval it is a key, which may look like HOST:PORT.
@@ -223,5 +209,23 @@ struct ConsolePlan {
             words.append(StandardInput.all())
         }
         way = .command(words)
+    }
+}
+
+extension Endpoint {
+    /// The flags with which another command reaches the same node, each after a space. A URI may contain a password, so it
+    /// is not repeated.
+    public func connectionFlags(_ arguments: ParsedArguments, isOperand: Bool = false) -> String {
+        var words: [String] = []
+        if let socketPath {
+            words = ["-s", socketPath]
+        } else if isOperand || ["node", "uri", "host", "port"].contains(where: arguments.has) {
+            let isSaved = name != nil || security != nil
+            words = ["--node", (scheme == .encrypted && !isSaved ? "rediss://" : "") + label]
+        }
+        for flag in ["user", "password-file"] { words += arguments.value(flag).map { ["--" + flag, $0] } ?? [] }
+        if arguments.has("password") || arguments.has("askpass") { words.append("--askpass") }
+        if arguments.has("tls") { words.append("--tls") }
+        return (words + ClientSecurity.givenFlags).map { " " + $0.shellWord }.joined()
     }
 }

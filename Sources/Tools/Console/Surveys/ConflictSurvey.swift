@@ -1,4 +1,4 @@
-/// `:conflicts`: the sum of all nodes' conflicts by key prefix, the latest of each, and the commands that prevent them.
+/// `:conflicts`: the sum of all nodes' conflicts by key prefix, and the latest of each.
 import A2Base
 
 final class ConflictSurvey: Survey {
@@ -8,6 +8,8 @@ final class ConflictSurvey: Survey {
         var clients: [Int64: String] = [:]
 
         var samples: [ClusterReply] { reply["samples"]?.elements ?? [] }
+        /// A node of release 0.12 names a cure instead.
+        var isHarmful: Bool { reply.amount("harmful") > 0 || !reply.text("cure").isEmpty }
         var identity: String { "\(reply.amount("db")) \(reply.text("prefix")) \(reply.text("kind"))" }
     }
 
@@ -16,6 +18,7 @@ final class ConflictSurvey: Survey {
     private var wantedClients: [String: [Int64]] = [:]
 
     private static let examplesMax = 8
+    private static let advice = "a2 plan says which keys belong in a strong keyspace, and what that costs."
 
     func requests(to node: NodeReading) -> [[[UInt8]]] {
         guard node.isAnswering else { return [] }
@@ -46,7 +49,10 @@ final class ConflictSurvey: Survey {
 
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
         func rank(_ rows: [Row]) -> (Int, Int64, String) {
-            (rows[0].reply.text("kind") == "overwritten" ? 1 : 0, -sum("count", of: rows), rows[0].identity)
+            (
+                ["overwritten", "limit"].contains(rows[0].reply.text("kind")) ? 1 : 0, -sum("count", of: rows),
+                rows[0].identity
+            )
         }
         let answers = reading.paired(with: found)
         let all = answers.flatMap(\.found)
@@ -66,24 +72,9 @@ final class ConflictSurvey: Survey {
                 ViewColumn(title: "KIND"),
                 ViewColumn(title: "COUNT", isRight: true), ViewColumn(title: "LAST HOUR", isRight: true),
             ], rows: groups.map(row),
-            notes: groups.prefix(Self.examplesMax).flatMap { example(of: $0, reading) } + cures(groups.flatMap { $0 }),
+            notes: groups.prefix(Self.examplesMax).flatMap { example(of: $0, reading) }
+                + (all.contains(where: \.isHarmful) ? [Self.advice] : []),
             isMissing: answers.isEmpty)
-    }
-
-    /// The commands that would make the keys with the most conflicts strong, grouped under the drawback of doing so.
-    private func cures(_ rows: [Row]) -> [String] {
-        var seen: Set<String> = [""]
-        func isWhole(_ row: ClusterReply) -> Bool {
-            !row.text("cure").isEmpty && !row.text("cure").contains(" PREFIX ")
-        }
-        let wholeDatabases = Set(rows.map(\.reply).filter(isWhole).map { $0.amount("db") })
-        let cures = rows.map(\.reply).filter { isWhole($0) || !wholeDatabases.contains($0.amount("db")) }.filter {
-            seen.insert($0.text("cure")).inserted
-        }.prefix(Self.examplesMax)
-        return Dictionary(grouping: cures) { $0.text("price") }.sorted { $0.key < $1.key }.flatMap { price, cures in
-            ["This makes the keys strong while the application runs\(price.isEmpty ? "" : ", but " + price):"]
-                + cures.map { "  " + $0.text("cure") }
-        }
     }
 
     private func sum(_ name: String, of rows: [Row]) -> Int64 { rows.reduce(0) { $0 + $1.reply.amount(name) } }
@@ -91,7 +82,10 @@ final class ConflictSurvey: Survey {
     private func row(_ rows: [Row]) -> ViewList.Row {
         let reply = rows[0].reply
         let prefix = reply["prefix"]?.bytes ?? []
-        let meanings = ["granted": "granted twice", "taken": "taken twice", "lost": "lost update"]
+        let meanings = [
+            "granted": "granted twice", "taken": "taken twice", "lost": "lost update",
+            "limit": "may have passed a limit",
+        ]
         let samples: [JSONValue] = rows.flatMap { row in
             row.samples.map { sample in
                 func bytes(_ name: String) -> JSONValue { sample[name]?.bytes.map { .bytes($0) } ?? .null }
@@ -109,13 +103,14 @@ final class ConflictSurvey: Survey {
             cells: [
                 ViewCell(ViewText.key(prefix), .name), ViewCell("\(reply.amount("db"))"),
                 ViewCell(
-                    meanings[reply.text("kind")] ?? reply.text("kind"), reply.text("cure").isEmpty ? .dim : .warning),
+                    meanings[reply.text("kind")] ?? reply.text("kind"),
+                    rows.contains(where: \.isHarmful) ? .warning : .dim),
                 ViewCell("\(sum("count", of: rows))"), ViewCell("\(sum("last-hour", of: rows))"),
             ],
             json: [
                 "prefix": .bytes(prefix), "db": .integer(reply.amount("db")), "kind": .text(reply.text("kind")),
                 "count": .integer(sum("count", of: rows)), "last_hour": .integer(sum("last-hour", of: rows)),
-                "cure": .text(reply.text("cure")), "samples": .list(samples),
+                "harmful": .boolean(rows.contains(where: \.isHarmful)), "samples": .list(samples),
             ])
     }
 

@@ -12,7 +12,7 @@ public enum ManualPages {
     private static let guides = Guide.all + Guide.references
 
     private static let tools = [
-        Subcommand.demo, .status, .console, .top, .undo, .bench, .backup, .snapshot, .migrate, .inspect, .report,
+        Subcommand.demo, .status, .console, .top, .undo, .bench, .backup, .snapshot, .migrate, .plan, .inspect, .report,
         .cluster, .certificates,
         .generate,
     ]

@@ -1,4 +1,4 @@
-/// The keyspaces that `a2 migrate` proposes for the lines of MONITOR.
+/// The plans that follow from the lines of MONITOR.
 import A2Base
 import A2Commands
 import A2NodeState
@@ -9,16 +9,17 @@ import Testing
 @testable import A2Admin
 @testable import A2Migration
 
-@Suite struct WorkloadCheckTests {
+@Suite struct PlanTests {
     /// A command after `>` is a script's call.
-    private func verdict(_ commands: String, given: [String] = [], isSpread: Bool = false) throws -> WorkloadVerdict {
-        var sample = MonitorSample(.whole)
+    private func plan(_ commands: String, given: [String] = [], isSpread: Bool = false) throws -> Plan {
+        let keyspaces = try StrongChoice(given).keyspaces
+        var sample = MonitorSample(.whole, keyspaces: keyspaces)
         for command in commands.split(separator: ";") {
             let words = command.split { " >".contains($0) }.map { "\"\($0)\"" }.joined(separator: " ")
             sample.take(Array("1.5 [0 \(command.contains(">") ? "lua" : "[::1]:5")] \(words)".utf8), of: 0)
         }
         sample.finish()
-        return WorkloadVerdict(sample.workload, keyspaces: try StrongChoice(given).keyspaces, isSpread: isSpread)
+        return Plan(sample.evidence, keyspaces: keyspaces, isSpread: isSpread)
     }
 
     @Test(
@@ -26,7 +27,7 @@ import Testing
         arguments: [
             ("SET page:1 x EX 5; INCR hits; MGET a:1 b:1; ZREM board ada", ""),
             ("SET lock:order:17 me NX PX 5; GET page:1", "0:lock:"),
-            ("SETNX lock:a 1; BRPOP jobs:high jobs:low 1", "0:lock: 0:jobs:"),
+            ("SETNX lock:a 1; BRPOP jobs:high jobs:low 1", "0:jobs: 0:lock:"),
             ("BRPOP queue:default 2; MULTI; SADD queues default; LPUSH queue:default job; EXEC", "0:"),
             ("ZRANGEBYSCORE schedule 0 9; ZREM schedule job", "0:"),
             ("WATCH stock:1; GET stock:1; MULTI; SET sold:1 1; EXEC", "0:"),
@@ -41,9 +42,38 @@ import Testing
             ("EVALSHA 0 0; >LPOP jobs:1; >SADD busy x", "0:"),
         ])
     func proposals(commands: String, wanted: String) throws {
-        let proposed = try verdict(commands).proposals.map(\.declaration)
+        let proposed = try plan(commands).strongKeyspaces.map(\.declaration)
         #expect(proposed.joined(separator: " ") == wanted)
-        #expect(try verdict(commands, given: proposed).findings.isEmpty)
+        #expect(try plan(commands, given: proposed).uncuredUses.isEmpty)
+    }
+
+    @Test(
+        "A plan has no id in a prefix, divides no keys that are used together, and puts no lock beside a cache",
+        arguments: [
+            ("SETNX lock-17 1", "lock- strong"), ("SETNX cronlock 1", "cronlock strong"),
+            ("SETNX lock:ada:1 1", "lock: strong"), ("SETNX app:lock:7 1; GET app:page:1", "app:lock: strong"),
+            ("SETNX app:lock:7 1; MSET app:lock:x 1 app:owner 1", "app: strong"),
+            ("EVALSHA 0 1 dramatiq; >LPOP dramatiq:default; >SADD dramatiq:acks:7 x", "dramatiq strong"),
+            ("SETNX lock:7 1; MSET lock:x 1 owner 1", " strong"),
+            ("SETNX PHPREDIS_SESSION:kqmvtbnhdrujsaolpeicgfkqmv_LOCK 1", "PHPREDIS_SESSION: strong"),
+            ("SET :1:row:100 v NX; SET :1:row:137 v NX; MULTI; SET :1:row:7 1; SET :1:menu 2; EXEC", ":1: CRDT"),
+            ("GET session:7; GET sess:7", "sess: deletion wins?, session: deletion wins"),
+            ("EVALSHA 0 0; >SMEMBERS conj:user:id=1; >UNLINK q:17", " cache keyspace"),
+            (
+                "EVALSHA 0 0; >SADD shop:conj:user: x; >SET shop:q:17 v; SETNX lock:1 1",
+                "lock: strong, shop: cache keyspace"
+            ),
+            ("EVALSHA 0 0; >SADD conj:user: x; >SET q:17 v; SETNX lock:1 1", " strong (blocked)"),
+            ("GET :1:page; SADD _kombu.binding.celery x", " strong (blocked), :1: CRDT"),
+            ("EVALSHA 0 1 seats:1; >SCARD seats:1; >SADD seats:1 me", "seats: strong?"),
+            ("EVALSHA 0 1 asgi:1; >ZCOUNT asgi:1 0 9; >ZADD asgi:1 5 m; BZPOPMIN asgi:1 5", "asgi CRDT"),
+        ])
+    func rows(commands: String, wanted: String) throws {
+        let rows = try plan(commands).rows.map { row in
+            "\(row.place.prefix.text) \(row.home.rawValue)"
+                + (!row.obstacles.isEmpty ? " (blocked)" : row.question != nil ? "?" : "")
+        }
+        #expect(rows.joined(separator: ", ") == wanted)
     }
 
     @Test(
@@ -80,15 +110,21 @@ import Testing
         #expect(!encoded("RREPLAY", "own", String(inner.dropLast(3)), "3", "1").withBytes { batch.parse($0) })
     }
 
+    @Test("The calls of a strong script, which MONITOR shows late, are not taken for those of another client")
+    func lateCalls() throws {
+        let commands = "GET page:1; >LPOP jobs:1; EVALSHA 0 1 hits:1; >INCR hits:1; >LPOP jobs:1"
+        #expect(try plan(commands, given: ["0:jobs:"]).strongKeyspaces.map(\.declaration) == ["0:jobs:"])
+    }
+
     @Test("Only spread data needs a keyspace for commands across slots") func slots() throws {
         let commands = "MGET a:1 b:1; SUNION {x}:1 {x}:2; RENAME draft:1 draft:2"
-        #expect(try verdict(commands).findings.isEmpty)
-        #expect(try verdict(commands, isSpread: true).proposals.map(\.declaration) == ["0:draft:"])
+        #expect(try plan(commands).uncuredUses.isEmpty)
+        #expect(try plan(commands, isSpread: true).strongKeyspaces.map(\.declaration) == ["0:draft:"])
     }
 
     @Test("A given keyspace may be narrower than the proposal, but must not split a group") func given() throws {
         #expect(
-            try verdict("SETNX app:lock:1 x; SETNX app:lock:2 x; GET app:1", given: ["0:app:lock:"]).findings.isEmpty)
-        #expect(try verdict("MSET a:1 x b:1 y", given: ["0:a:"]).findings.map(\.isSplit) == [true])
+            try plan("SETNX app:lock:1 x; SETNX app:lock:2 x; GET app:1", given: ["0:app:lock:"]).uncuredUses.isEmpty)
+        #expect(try plan("MSET a:1 x b:1 y", given: ["0:a:"]).uncuredUses.map(\.isSplit) == [true])
     }
 }

@@ -1,5 +1,6 @@
-/// Reads the source's workload from MONITOR, which also shows what scripts call.
+/// Reads the workload of Redis servers or a2 nodes from MONITOR, which also shows what scripts call.
 import A2Base
+import A2Commands
 import A2Migration
 import A2NodeState
 import A2OS
@@ -13,24 +14,31 @@ struct MonitorSample {
         /// The last command with its script's calls, or the transaction so far.
         var commands: [[[UInt8]]] = []
         var database = 0
+        var server = 0
         var isInTransaction = false
+        var isInScript = false
     }
 
-    private(set) var workload = WorkloadSummary()
+    var evidence = PlanEvidence()
     private(set) var commandCount = 0
     private let databases: DatabaseMap
     private var clients: [String: Client] = [:]
-    /// For each server, the client that a script's calls belong to.
+    private let keyspaces: [KeyspaceDefinition]
+    /// For each server, the client whose command came last.
     private var lastClients: [Int: String] = [:]
 
     /// The sample ends after this many commands, because MONITOR slows a busy server down.
     private static let commandsMax = 100_000
 
-    init(_ databases: DatabaseMap) { self.databases = databases }
+    /// `keyspaces` are those of the watched cluster.
+    init(_ databases: DatabaseMap, keyspaces: [KeyspaceDefinition] = []) {
+        self.databases = databases
+        self.keyspaces = keyspaces
+    }
 
     /// False if a server refuses MONITOR.
     mutating func read(_ servers: [Endpoint], seconds: Int) throws -> Bool {
-        let connections = try servers.map { try NodeAccess.connect($0, tool: "migrate") }
+        let connections = try servers.map { try NodeAccess.connect($0, tool: "plan") }
         guard try connections.allSatisfy({ try !$0.call("MONITOR").isError }) else { return false }
         let end = SystemClock.monotonicMilliseconds + Int64(seconds) * 1000
         while SystemClock.monotonicMilliseconds < end, commandCount < Self.commandsMax {
@@ -52,17 +60,32 @@ struct MonitorSample {
             let database = Int(head[1].dropFirst()), let name = words.first?.text.lowercased()
         else { return }
         commandCount += 1
-        if head[2] == "lua]" { return clients[lastClients[server] ?? "", default: Client()].commands.append(words) }
+        if head[2] == "lua]" { return take(scriptCall: words, database: database, of: server) }
         let address = "\(server) \(head[2])"
         lastClients[server] = address
-        var client = clients.removeValue(forKey: address) ?? Client()
+        var client = clients.removeValue(forKey: address) ?? Client(server: server)
         if !client.isInTransaction || name == "exec" || name == "discard" {
             judge(&client)
             client.database = database
             client.isInTransaction = name == "multi"
         }
         client.commands.append(words)
+        client.isInScript = name.withBytes { CommandTable.shared.find($0) }?.pointee.flags.contains(.runsScript) == true
         clients[address] = client
+    }
+
+    /// A script's calls follow its own line, unless it has run on another node or in a keyspace. Then they come later,
+    /// among the lines of other clients, so each is judged alone.
+    private mutating func take(scriptCall words: [[UInt8]], database: Int, of server: Int) {
+        var alone = Client(commands: [words], database: database, server: server)
+        _ = alone.observer.uses(of: [words], isTransaction: false, database: database)
+        let isStrong = alone.observer.lastKeys.contains { key in
+            keyspaces.contains { $0.database == database && key.starts(with: $0.prefix) }
+        }
+        guard !isStrong, let address = lastClients[server], clients[address]?.isInScript == true,
+            clients[address]?.database == database
+        else { return judge(&alone) }
+        clients[address]?.commands.append(words)
     }
 
     mutating func finish() {
@@ -73,7 +96,8 @@ struct MonitorSample {
         let commands = exchange(&client.commands, with: [])
         guard let database = databases.target(of: client.database) else { return }
         for use in client.observer.uses(of: commands, isTransaction: client.isInTransaction, database: database) {
-            workload.add(use)
+            evidence.workload.add(use)
         }
+        for key in client.observer.lastKeys { evidence.note(key, database: database, usedAt: client.server) }
     }
 }
