@@ -54,6 +54,7 @@ import Testing
             ("SETNX lock:ada:1 1", "lock: strong"), ("SETNX app:lock:7 1; GET app:page:1", "app:lock: strong"),
             ("SETNX app:lock:7 1; MSET app:lock:x 1 app:owner 1", "app: strong"),
             ("EVALSHA 0 1 dramatiq; >LPOP dramatiq:default; >SADD dramatiq:acks:7 x", "dramatiq strong"),
+            ("SET cache:7 v NX", "cache: strong?"),
             ("SETNX lock:7 1; MSET lock:x 1 owner 1", " strong"),
             ("SETNX PHPREDIS_SESSION:kqmvtbnhdrujsaolpeicgfkqmv_LOCK 1", "PHPREDIS_SESSION: strong"),
             ("SET :1:row:100 v NX; SET :1:row:137 v NX; MULTI; SET :1:row:7 1; SET :1:menu 2; EXEC", ":1: CRDT"),

@@ -104,6 +104,10 @@ struct Plan {
             need.fault = "can pass a limit"
             need.question =
                 "A script writes these keys after a read. Is that read a condition that must never be passed?"
+        } else if use.kind == .lock, case let name = place.prefix.text.lowercased(), name.contains("cache"),
+            !name.contains("lock")
+        {
+            need.question = "A cache that is filled with SET NX needs no change. Are these keys locks?"
         }
         return need
     }

@@ -24,7 +24,9 @@ struct PlanTable {
 
     func print(_ tool: Tool) {
         guard !rows.isEmpty else { return tool.print("No keys were seen, so there is nothing to plan.") }
-        let titles = ["DB", "KEYS", "USED BY", "TODAY", "BELONGS IN"] + regions.map { $0.uppercased() } + ["ISOLATED"]
+        let titles =
+            ["DB", "KEYS", "USED BY", "TODAY", "BELONGS IN"]
+            + regions.map { $0.isEmpty ? "READ/WRITE" : $0.uppercased() } + ["ISOLATED"]
         func text(_ milliseconds: Int64) -> String { milliseconds == 0 ? "<1" : "\(milliseconds)" }
         let cells = rows.map { row in
             let mark = !row.obstacles.isEmpty ? " (blocked)" : row.question != nil && !row.isInPlace ? "?" : ""

@@ -30,12 +30,13 @@ struct RegionDistances {
     }
 
     /// A strong command goes to the owner, which then waits for a quorum, also for a read. That quorum includes the
-    /// nearest other region if `commitsAcrossRegions`. By default it does from three regions on.
+    /// nearest other region if `commitsAcrossRegions`. By default it does from three regions on. In the owner's region
+    /// the figure is that of the other nodes, if it has any.
     func latencies(of home: KeyHome, ownerRegion owner: String, commitsAcrossRegions: Bool? = nil) -> [Latency] {
         let others = commitsAcrossRegions ?? (regions.count > 2) ? regions.filter { $0 != owner } : []
         let quorum = others.map { roundTrip(owner, $0) }.min() ?? roundTrip(owner, owner)
         return regions.map { region in
-            let ordered = home.isKeyspace ? (region == owner ? 0 : roundTrip(region, owner)) + quorum : 0
+            let ordered = home.isKeyspace ? roundTrip(region, owner) + quorum : 0
             return Latency(region: region, readMilliseconds: home == .strong ? ordered : 0, writeMilliseconds: ordered)
         }
     }
