@@ -3,7 +3,7 @@
 Each region has an instance of the application in a process of its own, and a worker of each job queue. Each library has
 its own database. Needs django, django-redis, django-cacheops, channels-redis, flask-session, flask-limiter, celery[redis],
 rq and bullmq."""
-import asyncio, collections, concurrent.futures, json, multiprocessing, os, signal, statistics, sys, threading, time, uuid
+import asyncio, collections, concurrent.futures, itertools, json, multiprocessing, os, signal, statistics, sys, threading, time, uuid
 import redis
 from nodes import Cluster, Process, a2, cleanup, pause, run, start_redis, until
 
@@ -192,13 +192,17 @@ def lines(path):
         return collections.Counter(file.read().splitlines())
 
 
-def await_jobs():
-    until(lambda: lines("jobs").keys() <= lines("runs").keys(), 300, 0.2)
-    # A second run of a job can come late.
-    time.sleep(3)
+def await_workers():
+    """Waits until no job has run for a while, because a lost job never runs, and a second run can come late."""
+    runs = None
+    while runs != (runs := lines("runs")): time.sleep(8)
 
 
-def measure(regions):
+def set_links(nodes, policy):
+    for node, other in itertools.permutations(nodes, 2): assert node.call(f"A2.LINK {other.number} {policy}") == b"OK"
+
+
+def measure(regions, nodes=()):
     """Forces a race in each library, and counts what has gone wrong."""
     eu, us, _ = regions
     counts = {}
@@ -236,19 +240,23 @@ def measure(regions):
     counts["admitted beyond the limit"] = sum(region(is_admitted, name) for region in regions * LIMIT) - LIMIT
     for number in range(ROUNDS): regions[number % 3](send, name, number)
     assert us(receive, name, ROUNDS) == set(range(ROUNDS))
-    await_jobs()
-    earlier = lines("runs")
+    await_workers()
+    earlier = lines("jobs")
     # An idle worker takes a job before other regions have it, so the workers pause until all regions have a backlog.
     workers = [worker.process for region in set(regions) for worker in region.workers]
     for worker in workers: pause(worker)
     with concurrent.futures.ThreadPoolExecutor() as pool:
         list(pool.map(lambda region: [region(enqueue, queue) for queue in QUEUES * 3], regions))
     time.sleep(0.5)
+    # Nodes take turns with blocking pops while their links are up.
+    set_links(nodes, "BLOCK")
     for worker in workers: worker.send_signal(signal.SIGCONT)
-    await_jobs()
+    time.sleep(2)
+    set_links(nodes, "UP"), set_links(nodes, f"DELAY {DELAY_MILLISECONDS}")
+    await_workers()
+    runs = lines("runs")
     for queue in QUEUES:
-        counts[f"{queue}: jobs run twice"] = sum(
-            runs > 1 for name, runs in lines("runs").items() if name.startswith(queue) and name not in earlier)
+        counts[f"{queue}: jobs lost or run twice"] = sum(runs[name] != 1 for name in lines("jobs") - earlier if name.startswith(queue))
     return counts
 
 
@@ -273,11 +281,9 @@ def plan():
     for worker in regions[0].workers: worker.kill()
     nodes = Cluster(3, "--region r{number} --enable-debug-command yes", peers="all", is_plain=True).nodes
     until(lambda: all(node.call("A2.READY") == b"OK" for node in nodes))
-    for node in nodes:
-        for other in nodes:
-            if other is not node: assert node.call(f"A2.LINK {other.number} DELAY {DELAY_MILLISECONDS}") == b"OK"
+    set_links(nodes, f"DELAY {DELAY_MILLISECONDS}")
     regions = [instance(node.port) for node in nodes]
-    before = measure(regions)
+    before = measure(regions, nodes)
     for region in regions: region(start_load)
     applied = a2(f"plan --apply --yes --json --node :{nodes[0].port}", 300)
     print(applied.stderr)
@@ -287,9 +293,9 @@ def plan():
     rows = [row for row in json.loads(applied.stdout)["rows"] if row["used_by"]]
     assert [(row["used_by"], row["belongs_in"]) for row in rows] == [([name], home) for name, home in LIBRARIES]
     assert "nothing to apply" in a2(f"plan --watch 0 --node :{nodes[1].port}").stdout
-    after = measure(regions)
+    after = measure(regions, nodes)
     for name in after: print(f"{name}: {before[name]} before the plan, {after[name]} after it, {expected[name]} on Redis")
-    assert after == expected and not any(after.values()) and all(before[f"{queue}: jobs run twice"] for queue in QUEUES)
+    assert after == expected and not any(after.values()) and all(before[f"{queue}: jobs lost or run twice"] for queue in QUEUES)
     assert all(worker.process.poll() is None for region in regions for worker in region.workers), "a worker has exited"
     check_latencies(rows, nodes)
 

@@ -40,7 +40,7 @@ struct KnownLibrary {
     private static let claims: Set<WorkloadSummary.Kind> = [.lock, .queue, .conditionalUpdate, .dependentWrite]
     private static let allUses = claims.union([.acrossSlots])
     private static let logout = "a request undoes a logout"
-    private static let jobs = "jobs run twice"
+    private static let jobs = "jobs can run twice"
     private static let staleness = "entries stay stale"
 
     /// A key belongs to the first library that it reveals.
@@ -72,8 +72,8 @@ struct KnownLibrary {
             name: "RQ", signs: [.start("rq:")], home: .strong, fault: jobs, toleratedUses: allUses,
             setting: "a database in its connection"),
         KnownLibrary(
-            name: "BullMQ", signs: [.start("bull:")], home: .strong, fault: jobs, toleratedUses: allUses,
-            setting: "the option prefix"),
+            name: "BullMQ", signs: [.start("bull:")], home: .strong, fault: "jobs are lost",
+            toleratedUses: allUses, setting: "the option prefix"),
         KnownLibrary(
             name: "Sidekiq", signs: [.after("stat:processed")], home: .strong, fault: jobs,
             ownKeys: ["queue", "schedule", "retry", "dead", "processes", "stat:"], toleratedUses: allUses,
