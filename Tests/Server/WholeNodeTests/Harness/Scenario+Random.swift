@@ -83,7 +83,8 @@ extension Scenario {
             if !scenario.clients.contains(second), scenario.layout.evictionPolicy != nil || dice.chance(percent: 40) {
                 scenario.clients.append(second)
             }
-            if !tellingFaults.isEmpty, workload == .quorum { scenario.thinkMilliseconds = 15 }
+            // Under busy clients the peers lag by many writes, which hides an acknowledgement that comes one write early.
+            if !tellingFaults.isEmpty, workload == .quorum { scenario.thinkMilliseconds = 300 }
             return scenario
         }
     }
