@@ -1,5 +1,5 @@
-/// What the partitions of a node share about deletions: the prefixes of `deletion-wins`, and the memory in which they
-/// remember deletions. Any thread may use it.
+/// The prefixes of `deletion-wins`, and the memory budget for remembered deletions. All partitions of a node share one
+/// policy, and any thread may use it.
 import A2Base
 import Synchronization
 

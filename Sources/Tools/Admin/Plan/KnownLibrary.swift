@@ -27,7 +27,7 @@ struct KnownLibrary {
     let name: String
     let signs: [Sign]
     let home: KeyHome
-    /// What goes wrong on plain CRDT keys.
+    /// The anomaly that the library shows on plain CRDT keys.
     var fault = "nothing"
     /// How its keys begin after the prefix.
     var ownKeys = [""]

@@ -1,4 +1,4 @@
-/// What is known about an application: its key names, its uses of keys, and the conflicts that nodes have counted.
+/// The input of a plan: an application's key names, its uses of keys, and the conflicts that nodes have counted.
 import A2Base
 import A2NodeState
 import A2RESP
