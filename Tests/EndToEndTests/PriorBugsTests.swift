@@ -8,7 +8,7 @@
 ///     a TTL shortened diverges, one taken away comes back
 ///         ReplicationScenarioTests "A TTL shortened …"; ConflictTable
 ///     clocks apart: a later write loses, or the nodes differ
-///         ConflictTable "Seen and then written wins"; ClockGuardTests
+///         ConflictTable "Seen and then written wins"; ClusterClockTests
 ///     equal times, different values, for good
 ///         TimedConflictTests "At the same instant the lower …"
 ///     types that clash are dropped

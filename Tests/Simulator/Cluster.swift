@@ -275,7 +275,9 @@ public final class Cluster {
     /// The indices of the slots whose process is running, and has not left or been expelled.
     var members: [Int] { slots.indices.filter { slots[$0].node != nil && slots[$0].node?.isOutside == false } }
 
-    func moment(_ index: Int) -> Moment { slots[index].clock.moment(now) }
+    func moment(_ index: Int) -> Moment {
+        slots[index].clock.moment(now, clusterLead: slots[index].node?.stack.clusterLead)
+    }
 
     // MARK: processes
 

@@ -25,11 +25,13 @@ struct SimClock {
         origin = now
     }
 
-    func moment(_ now: Int64) -> Moment {
+    func moment(_ now: Int64, clusterLead: ClockLead?) -> Moment {
         let gained = (now - origin) * drift / 1_000_000
+        let uptime = monotonicStart + now - origin + gained
         return Moment(
-            unixMilliseconds: now + skewMilliseconds + gained,
-            monotonicMilliseconds: monotonicStart + now - origin + gained)
+            machine: UnixTime(milliseconds: now + skewMilliseconds + gained),
+            monotonic: MonotonicTime(milliseconds: uptime), raw: RawTime(milliseconds: uptime), clusterLead: clusterLead
+        )
     }
 }
 

@@ -72,6 +72,18 @@ import Testing
         }
     }
 
+    @Test("The machine's wall clock is read in one place, which corrects it") func wallClock() {
+        let product = SourceTree.swift.filter { $0.path.hasPrefix("Sources/") }
+        let clock = "Sources/Support/OS/SystemClock.swift"
+        check(product, except: Exemptions([clock: "corrects it by the cluster's clock"])) { file in
+            ["a2_wall_nanoseconds", "CLOCK_REALTIME", "gettimeofday", "Date"].flatMap { CodeRules.word($0, file) }
+        }
+        let exemptions = Exemptions([
+            clock: "declares it", "Sources/Server/Server/Process/Moment+Now.swift": "passes it to the cluster's clock",
+        ])
+        check(product, except: exemptions) { CodeRules.word("machineTime", $0) }
+    }
+
     @Test("The process is given up only where nothing else is left") func givingUp() {
         let exemptions = Exemptions([
             "Sources/Support/Base/ByteBuffer.swift": "an allocation has failed, as it can for any Swift array",

@@ -71,8 +71,8 @@ public struct ReplicationTiming: Equatable, Sendable {
     public var recoveryMilliseconds: Int64 = 5000
     /// How long a node admits requests under strict rates without hearing from a majority.
     public var quotaIsolationMilliseconds: Int64 = 600_000
-    /// How far a frame may be ahead of the local clock, and the local clock ahead of the peers'.
-    public var clockLeadMilliseconds: Int64 = 60_000
+    /// The limit of `ClusterClock`.
+    public var clockLeadMilliseconds = ClusterClock.usualLimitMilliseconds
     /// A link that is silent for this long is closed.
     public var linkSilenceMilliseconds: Int64 = 5000
     /// A link is tunnelled once it has been broken for this long while another member hears its peer; 0: never.

@@ -16,19 +16,6 @@ final class HostedKeyspace {
         case owner(KeyspaceOwner)
     }
 
-    /// A log time, and a monotonic time at which the log had at least reached it. It is a lower bound, because an entry
-    /// is applied after it is written.
-    private struct Milestone {
-        let timeMilliseconds: Int64
-        let steadyMilliseconds: Int64
-        /// See `PeerClocks.driftMilliseconds`.
-        let driftMilliseconds: Int64
-
-        func ageMilliseconds(at steady: Int64, _ clocks: borrowing PeerClocks) -> Int64 {
-            steady - steadyMilliseconds + clocks.driftMilliseconds - driftMilliseconds
-        }
-    }
-
     let id: KeyspaceID
     let state: KeyspaceState
     private let scope: KeyspaceScope
@@ -50,10 +37,8 @@ final class HostedKeyspace {
     private var hasUnstartedReads = false
     /// The monotonic time of the last order or request.
     private var activeMilliseconds: Int64 = 0
-    private var reached: Milestone?
-    /// The state's offset to Unix time, and a monotonic time since which it has not changed.
-    private var knownOffset: (milliseconds: Int64, sinceSteadyMilliseconds: Int64)?
-    private var voterNodes: [UInt8] = []
+    /// The state's time, and when it had reached that. Only the TTLs in the replies to stale reads depend on it.
+    private var reached: (time: KeyspaceTime, at: RawTime)?
     private var fullVoter: UInt8?
     /// The largest size of the state since it was last reported as `shrunk`.
     private var peakBytes = 0
@@ -91,71 +76,27 @@ final class HostedKeyspace {
         nextTickMilliseconds = min(nextTickMilliseconds, steady + Self.tickMilliseconds)
     }
 
-    /// Makes an idle owner read the clocks soon. A successor that has not seen the jump would take it for time that
-    /// has passed, and a restore needs it in the log.
-    func noteClockJump(at steady: Int64) { if owner != nil { noteActivity(at: steady) } }
-
-    private var peerClocks: PeerClocks? { runner.clocks.requiring(voterNodes.count / 2 + 1) }
-
-    /// A lower bound on the log's time at the monotonic time `steady`.
-    private func timeMilliseconds(at steady: Int64) -> Int64 {
-        max(
-            state.timeMilliseconds,
-            reached.map { $0.timeMilliseconds + $0.ageMilliseconds(at: steady, runner.clocks) } ?? 0)
-    }
-
-    private func noteReached(_ time: Int64, at steady: Int64) {
-        reached = Milestone(
-            timeMilliseconds: time, steadyMilliseconds: steady, driftMilliseconds: runner.clocks.driftMilliseconds)
-    }
-
-    /// Updates `reached` from the state's time. Entries that are applied late, such as the last ones of a dead owner,
-    /// are ignored; otherwise the duration of the election would be added to every TTL. An entry counts as late if it
-    /// makes the log's time a tenth slower than the members' clocks, which `LogClock` never is.
-    private func noteTimeOfState(at steady: Int64) {
-        if let reached {
-            let age = reached.ageMilliseconds(at: steady, runner.clocks)
-            if state.timeMilliseconds - reached.timeMilliseconds < age * 9 / 10 { return }
-        }
-        noteReached(state.timeMilliseconds, at: steady)
-    }
-
-    /// The Unix time to which the state's offset refers: that of the clocks' agreement at the last entry. The last
-    /// owner may not have recorded a later jump. Nil if the clocks have not agreed since the offset changed.
-    ///
-    /// `reached` is no substitute: after a restart, it lags by as long as the log had been idle.
-    private func agreedUnixMilliseconds(at now: Moment) -> Int64? {
-        guard let since = knownOffset?.sinceSteadyMilliseconds else { return nil }
-        return peerClocks?.agreedUnixMilliseconds(at: now, asOf: reached?.steadyMilliseconds ?? since, readAfter: since)
-    }
-
     func follow(_ order: RunnerOrder, _ now: Moment, snapshotBucketsMax: Int) throws(ReplayFailure) {
         let steady = now.monotonicMilliseconds
         noteActivity(at: steady)
         runner.context.pointee.audience.events = []
         try state.follow(order, runner.context)
-        let hasNewOffset = knownOffset?.milliseconds != state.offsetMilliseconds
-        if hasNewOffset { knownOffset = (state.offsetMilliseconds, steady) }
         switch order {
         case .reset, .close: fullVoter = nil
-        case .finishLoading: noteReached(state.timeMilliseconds, at: steady)
+        case .finishLoading: reached = (state.time, now.raw)
         case .load: report(.loaded)
         case .apply(let entries, let index):
-            // An owner that followed a slow clock has set TTLs by a time that is earlier than `reached`.
-            if !entries.isEmpty, hasNewOffset || state.lag != LagBound() { reached = nil }
-            if !entries.isEmpty { noteTimeOfState(at: steady) }
+            if !entries.isEmpty { reached = (state.time, now.raw) }
             report(.applied(through: index))
         case .allowReads: if owner == nil { role = .follower }
-        case .noteVoters(let nodes): voterNodes = nodes
         case .noteFullVoter(let node): fullVoter = node
-        case .serve(let ballot):
+        case .serve(let ballot, let lastEntry):
             // The last owner removed expired keys without an entry, and DBSIZE would count them again until the next sweep.
             isUpkeepBehind = maintainAsFollower()
-            let clock = LogClock(
-                after: timeMilliseconds(at: steady), offsetMilliseconds: state.offsetMilliseconds, lag: state.lag,
-                agreedUnixMilliseconds: agreedUnixMilliseconds(at: now), now, peerClocks)
+            let clock = KeyspaceClock(of: state, lastEntry: lastEntry, now)
             role = .owner(KeyspaceOwner(ballot: ballot, state: state, scope: scope, clock: clock, runner: runner))
             reportedSummary = nil
+            nextTickMilliseconds = steady
         case .stop:
             owner?.dropClients()
             role = .unreadable
@@ -205,9 +146,9 @@ final class HostedKeyspace {
         if isTick { state.exports.dropIdle(steadyMilliseconds: steady) }
         defer { if isTick { scheduleTick(after: steady) } }
         if let owner {
-            owner.readClock(now, peerClocks)
+            owner.readClock(now)
             runner.fullVoter = fullVoter
-            noteReached(owner.timeMilliseconds, at: steady)
+            reached = (owner.time, now.raw)
         }
         if isIndexing {
             _ = state.partition.pointee.orderedNames(database: state.definition.database, bucketsMax: 256)
@@ -216,7 +157,7 @@ final class HostedKeyspace {
         let maintains = isTick || isUpkeepBehind
         isUpkeepBehind = false
         hasUnstartedReads = false
-        if !staleReads.isEmpty { answerStaleReads(steady) }
+        if !staleReads.isEmpty { answerStaleReads(now) }
         switch role {
         case .unreadable: break
         case .follower where maintains:
@@ -321,15 +262,16 @@ final class HostedKeyspace {
     }
 
     /// Answers the queued stale reads. They run before the owner's next batch, so that they wait for no later commit.
-    private func answerStaleReads(_ steadyMilliseconds: Int64) {
-        staleReads.removeAll { hasWaitedEnough($0, steadyMilliseconds) }
+    private func answerStaleReads(_ now: Moment) {
+        staleReads.removeAll { hasWaitedEnough($0, now.monotonicMilliseconds) }
         if case .unreadable = role { return }
         if state.conversion.holdsClients { return }
         runner.enter(state, scope)
         owner?.continueAtLogTime()
         // TTLs count down without entries, but only an entry lets a key expire.
-        let lastUnexpired = max(state.partition.pointee.nextExpiryMilliseconds, state.timeMilliseconds + 1) - 1
-        runner.context.pointee.nowMilliseconds = min(timeMilliseconds(at: steadyMilliseconds), lastUnexpired)
+        let lastUnexpired = max(state.nextExpiry + -1, state.time)
+        let time = max(state.time, reached.map { $0.time + (now.raw - $0.at) } ?? state.time)
+        runner.context.pointee.nowMilliseconds = min(time, lastUnexpired).milliseconds
         let fetch = runner.fetchColdValues(for: staleReads)
         defer { withExtendedLifetime(fetch) {} }
         let start = runner.ticks

@@ -74,7 +74,7 @@ struct KeyspaceExports {
         }
     }
 
-    typealias LogTime = (milliseconds: Int64, offsetMilliseconds: Int64)
+    typealias LogTime = (time: KeyspaceTime, offsetMilliseconds: Int64)
 
     mutating func write(
         piece number: Int64, of id: Int64, time: LogTime, on node: Node, to reply: inout ReplyWriter
@@ -109,7 +109,7 @@ struct KeyspaceExports {
             walk.writeHead(partition, into: &bytes)
             export.walk = walk
             return KeyspaceState.snapshot(
-                ofState: bytes.view, timeMilliseconds: time.milliseconds, offsetMilliseconds: time.offsetMilliseconds)
+                ofState: bytes.view, at: time.time, offsetMilliseconds: time.offsetMilliseconds)
         }
         walk.fetchAhead()
         if walk.writeSlice(partition, bucketsMax: .max, bytesWanted: Self.sliceBytes, into: &bytes) {
@@ -131,7 +131,7 @@ extension KeyspaceState {
         offsetMilliseconds = entry.offsetMilliseconds
         while let (header, records) = try entry.frames.next() {
             guard header.stamp > partition.pointee.versions[header.origin] else { continue }
-            try replay(header, records, timeMilliseconds: entry.timeMilliseconds, context)
+            try replay(header, records, at: entry.time, context)
         }
         context.pointee.announcements.removeAll()
     }

@@ -37,11 +37,10 @@ final class KeyspaceOwner {
     private let scope: KeyspaceScope
     private let invalidations: CacheInvalidations
     var runner: RequestExecutor
-    private var clock: LogClock
+    private var clock: KeyspaceClock
     private let transfers: OwnerTransfers
     /// The answers in this batch that do not need a quorum to confirm the owner.
     private var unconfirmedCount = 0
-    private var entryMilliseconds: Int64 = 0
     /// Requests whose origins have confirmed receiving the outcome. The next entry frees their stored outcomes.
     private var delivered: [RequestID] = []
     private var answerBytes = 0
@@ -52,6 +51,8 @@ final class KeyspaceOwner {
     private var eventsByNode: [UInt8: KeyEvents] = [:]
     private var originEvents: KeyEvents = []
     private var hasEntry = false
+    /// False until the first entry, from which the voters learn the time at which this owner has started.
+    private var hasRecordedTime = false
     private var rows = ByteBuffer()
     private var answers: [(id: RequestID, outcome: [UInt8], details: RunDetails)] = []
 
@@ -60,7 +61,7 @@ final class KeyspaceOwner {
     private static let batchBytesMax = 4 << 20
     private static let evictedKeysPerSliceMax = 128
 
-    init(ballot: Ballot, state: KeyspaceState, scope: KeyspaceScope, clock: LogClock, runner: RequestExecutor) {
+    init(ballot: Ballot, state: KeyspaceState, scope: KeyspaceScope, clock: KeyspaceClock, runner: RequestExecutor) {
         self.clock = clock
         transfers = OwnerTransfers(state, scope)
         invalidations = CacheInvalidations(of: scope.writes)
@@ -88,15 +89,14 @@ final class KeyspaceOwner {
 
     // MARK: Batches
 
-    func readClock(_ now: Moment, _ peers: PeerClocks?) {
-        if faults.contains(.followsOwnClock) { clock = LogClock(after: 0, offsetMilliseconds: 0, now, PeerClocks()) }
-        if !state.hasDeadlines { clock.noteNoDeadlines() }
-        clock.advance(to: now, peers)
+    func readClock(_ now: Moment) {
+        clock.advance(to: now, hasDeadlines: state.hasDeadlines)
+        if faults.contains(.followsOwnClock) { clock = KeyspaceClock(following: now) }
         transfers.steadyMilliseconds = now.monotonicMilliseconds
-        runner.distrustsClock = abs(clock.unixMilliseconds - now.unixMilliseconds) > LogClock.stepMilliseconds
+        runner.distrustsClock = now.unix != now.cluster
     }
 
-    var timeMilliseconds: Int64 { clock.timeMilliseconds }
+    var time: KeyspaceTime { clock.time }
 
     /// The time until an idle owner must append a log entry; 0 if one is due. Expiry and the timeouts of blocked
     /// commands advance only through entries.
@@ -106,26 +106,21 @@ final class KeyspaceOwner {
         if state.conversion.isUnderWay { return 0 }
         let isDue =
             !timedWaiters.isEmpty || !delivered.isEmpty || clock.offsetMilliseconds != state.offsetMilliseconds
-            || clock.lag != state.lag || state.rows.awaitsAging(timeMilliseconds: clock.timeMilliseconds)
-        return isDue ? 0 : max(state.partition.pointee.nextExpiryMilliseconds, timeMilliseconds) - timeMilliseconds
+            || state.rows.awaitsAging(at: time) || state.hasDeadlines && !hasRecordedTime
+        if isDue { return 0 }
+        guard state.hasDeadlines else { return .max }
+        return max(min(state.nextExpiry, state.entryTime + KeyspaceClock.entryIntervalMilliseconds), time) - time
     }
 
     /// Starts a batch, and decides whether it needs a log entry. Reads need one only when the time passes a key's
     /// expiry, so that no later owner sees a key that they have found expired.
     func beginBatch(mayWrite: Bool) {
-        let now = clock.timeMilliseconds
-        let expires = state.partition.pointee.nextExpiryMilliseconds <= now && !faults.contains(.expiresWithoutEntry)
-        let formerOffset = exchange(&state.offsetMilliseconds, with: clock.offsetMilliseconds)
-        let hasStepped = formerOffset != clock.offsetMilliseconds
-        let hasNewLag = exchange(&state.lag, with: clock.lag) != clock.lag
-        hasEntry =
-            mayWrite || hasStepped || hasNewLag || expires && now - entryMilliseconds >= Self.readTimeMillisecondsMax
-        if hasEntry || !expires { state.timeMilliseconds = now }
-        if hasStepped, let account = clock.accountOfOffset(keyspace: state.definition.name, since: formerOffset) {
-            runner.node.process.log(3, account + "; check the clocks of all nodes")
-        }
+        let expires = state.nextExpiry <= time && !faults.contains(.expiresWithoutEntry)
+        let hasNewOffset =
+            exchange(&state.offsetMilliseconds, with: clock.offsetMilliseconds) != clock.offsetMilliseconds
+        hasEntry = mayWrite || hasNewOffset || expires && time - state.entryTime >= Self.readTimeMillisecondsMax
+        if hasEntry || !expires { state.time = time }
         if hasEntry {
-            entryMilliseconds = now
             for id in exchange(&delivered, with: []) where state.rows[id.slotKey]?.number == id.number {
                 keep([], for: id)
             }
@@ -147,13 +142,10 @@ final class KeyspaceOwner {
     /// stale reads, whose replies need no quorum to confirm the owner.
     func takeProposal(needsRound: Bool) -> Proposal? {
         collectServed()
-        if !runner.frames.bytes.isEmpty, state.hasDeadlines {
-            clock.noteWriteBesideDeadlines()
-            state.lag = max(state.lag, clock.lag)
-        }
         var payload: [UInt8] = []
         if exchange(&hasEntry, with: false) || !runner.frames.bytes.isEmpty || !rows.isEmpty {
             payload = state.makeEntry(frames: runner.frames.bytes.view, rows: rows.view)
+            hasRecordedTime = true
             runner.frames.bytes.removeAll()
             rows.removeAll()
             rows.shrink(to: 1 << 20)
@@ -332,7 +324,7 @@ final class KeyspaceOwner {
     }
 
     private func keep(_ bytes: [UInt8], for id: RequestID) {
-        let row = RequestRows.Row(number: id.number, outcome: bytes, timeMilliseconds: state.timeMilliseconds)
+        let row = RequestRows.Row(number: id.number, outcome: bytes, time: state.time)
         state.rows[id.slotKey] = row
         if !faults.contains(.omitsRows) { row.write(id.slotKey, to: &rows) }
     }

@@ -3,7 +3,7 @@
 ///     entry    = head frames rows          frames are counted; rows run to the end
 ///     snapshot = head index rows state     rows are counted; see `StateExport`
 ///     head     = version(1) time(8) flags(1) [offset(8)] [conversion]
-///     flags    = is closed, has offset, has conversion, and five bits of `LagBound`, which release 0.11 ignores
+///     flags    = is closed, has offset, has conversion, and five bits that only release 0.12 uses
 ///
 /// Every voter's partition writes as the same replica, so a follower applies an entry's frames as a standalone node
 /// replays its own log. Expiry depends on the log's time alone, never on a voter's clock.
@@ -21,12 +21,12 @@ import Synchronization
 public final class KeyspaceState {
     public let definition: KeyspaceDefinition
     public let partition = UnsafeMutablePointer<Partition>.allocate(capacity: 1)
-    /// The time of the last entry. At the owner it may be later, as long as nothing expires in between.
-    public internal(set) var timeMilliseconds: Int64 = 0
-    /// The log's time minus Unix time; see `LogClock`.
+    /// The time at which commands run. At the owner it may be later than `entryTime`, as long as nothing expires in
+    /// between.
+    public internal(set) var time = KeyspaceTime(milliseconds: 0)
+    private(set) var entryTime = KeyspaceTime(milliseconds: 0)
+    /// See `KeyspaceClock.offsetMilliseconds`.
     public internal(set) var offsetMilliseconds: Int64 = 0
-    /// See `LogClock.lag`.
-    var lag = LagBound()
     /// The number of log entries applied to this state, not counting the consensus protocol's own (barriers and
     /// configurations).
     public internal(set) var index = 0
@@ -135,14 +135,16 @@ public final class KeyspaceState {
         return node?.memory.tier?.fetch(request)
     }
 
+    var nextExpiry: KeyspaceTime { KeyspaceTime(milliseconds: partition.pointee.nextExpiryMilliseconds) }
+
     /// Whether a key or a field may have a TTL.
     var hasDeadlines: Bool { partition.pointee.nextExpiryMilliseconds != .max }
 
     /// Makes commands, replay and the sweep run at the log's time.
     func setClock(of context: UnsafeMutablePointer<ExecutionContext>) {
-        context.pointee.nowMilliseconds = timeMilliseconds
+        context.pointee.nowMilliseconds = time.milliseconds
         context.pointee.clockOffsetMilliseconds = offsetMilliseconds
-        context.pointee.access.seconds = UInt32(truncatingIfNeeded: timeMilliseconds / 1000)
+        context.pointee.access.seconds = UInt32(truncatingIfNeeded: time.milliseconds / 1000)
     }
 
     /// Loads a snapshot (`load`, `finishLoading`) or applies committed entries (`apply`). Ignores other orders.
@@ -164,18 +166,17 @@ public final class KeyspaceState {
 
     private func writeHead(to bytes: inout ByteBuffer) {
         bytes.append(Self.formatVersion)
-        bytes.append(littleEndian: timeMilliseconds)
+        bytes.append(littleEndian: entryTime.milliseconds)
         let hasConversion = conversion != ConversionState()
         let flags = UInt8(isClosed ? 1 : 0) | (offsetMilliseconds != 0 ? 2 : 0) | (hasConversion ? 4 : 0)
-        bytes.append(flags | lag.code << 3)
+        bytes.append(flags)
         if offsetMilliseconds != 0 { bytes.append(littleEndian: offsetMilliseconds) }
         if hasConversion { conversion.write(to: &bytes) }
     }
 
     fileprivate struct Head {
-        let timeMilliseconds: Int64
+        let time: KeyspaceTime
         let offsetMilliseconds: Int64
-        let lag: LagBound
         let isClosed: Bool
         let conversion: ConversionState
 
@@ -184,22 +185,21 @@ public final class KeyspaceState {
             guard version == formatVersion else {
                 throw .version(what, found: Int(version), spoken: Int(formatVersion))
             }
-            timeMilliseconds = reader.littleEndian(Int64.self)
+            time = KeyspaceTime(milliseconds: reader.littleEndian(Int64.self))
             let flags = reader.byte()
             isClosed = flags & 1 != 0
-            lag = LagBound(code: flags >> 3)
             offsetMilliseconds = flags & 2 != 0 ? reader.littleEndian(Int64.self) : 0
             conversion = flags & 4 != 0 ? ConversionState(reading: &reader) : ConversionState()
-            guard 0..<1 << 48 ~= timeMilliseconds, offsetMilliseconds.magnitude < 1 << 48 else {
+            guard 0..<1 << 48 ~= time.milliseconds, offsetMilliseconds.magnitude < 1 << 48 else {
                 throw .malformed(what)
             }
         }
     }
 
     private func adopt(_ head: Head) {
-        timeMilliseconds = head.timeMilliseconds
+        time = head.time
+        entryTime = head.time
         offsetMilliseconds = head.offsetMilliseconds
-        lag = head.lag
         isClosed = head.isClosed
         conversion = head.conversion
     }
@@ -209,6 +209,7 @@ public final class KeyspaceState {
     /// Counts an entry whose frames and rows the owner has already applied, and returns its payload.
     func makeEntry(frames: ByteView, rows: ByteView) -> [UInt8] {
         index += 1
+        entryTime = time
         var bytes = ByteBuffer(capacity: 32 + frames.count + rows.count)
         writeHead(to: &bytes)
         bytes.appendCounted(frames)
@@ -221,22 +222,22 @@ public final class KeyspaceState {
     private func apply(_ payload: ByteView, _ context: UnsafeMutablePointer<ExecutionContext>) throws(ReplayFailure) {
         var entry = try KeyspaceEntry(payload)
         adopt(entry.head)
-        guard rows.read(entry.rows, timeMilliseconds: timeMilliseconds) else { throw .malformed("an entry") }
+        guard rows.read(entry.rows, at: time) else { throw .malformed("an entry") }
         index += 1
         let fetch = fetchColdValues(for: entry.frames)
         defer { withExtendedLifetime(fetch) {} }
         while let (header, records) = try entry.frames.next() {
-            try replay(header, records, timeMilliseconds: timeMilliseconds, context)
+            try replay(header, records, at: time, context)
         }
         setClock(of: context)
     }
 
-    /// Sets the log's time to `timeMilliseconds`, the time of an entry, and applies one frame of that entry.
+    /// Sets the log's time to `time`, the time of an entry, and applies one frame of that entry.
     public func replay(
-        _ header: FrameHeader, _ records: ByteView, timeMilliseconds: Int64,
+        _ header: FrameHeader, _ records: ByteView, at time: KeyspaceTime,
         _ context: UnsafeMutablePointer<ExecutionContext>
     ) throws(ReplayFailure) {
-        self.timeMilliseconds = timeMilliseconds
+        self.time = time
         setClock(of: context)
         let outcome = partition.pointee.replay(
             stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,
@@ -261,8 +262,8 @@ public final class KeyspaceState {
         let compacts = partition.pointee.compact(stepsMax: bucketsMax)
         node?.memory.reportArena(partition)
         let prunes = partition.pointee.pruneOrderedNames()
-        partition.pointee.sampleDeadlines(nowMilliseconds: timeMilliseconds)
-        rows.age(timeMilliseconds: timeMilliseconds)
+        partition.pointee.sampleDeadlines(nowMilliseconds: time.milliseconds)
+        rows.age(at: time)
         reportMemory()
         let spills = spillExcess(context)
         return hasExpired || moves || frees || indexes || compacts || prunes || spills
@@ -278,12 +279,12 @@ public final class KeyspaceState {
     // MARK: Snapshots
 
     /// The one chunk of a snapshot without rows, for a keyspace that is restored from a partition's state.
-    public static func snapshot(ofState state: ByteView, timeMilliseconds: Int64, offsetMilliseconds: Int64 = 0)
+    public static func snapshot(ofState state: ByteView, at time: KeyspaceTime, offsetMilliseconds: Int64 = 0)
         -> [UInt8]
     {
         var bytes = ByteBuffer(capacity: 16 + state.count)
         let empty = KeyspaceState(KeyspaceDefinition(name: "restored", database: 0, prefix: []))
-        empty.timeMilliseconds = timeMilliseconds
+        empty.entryTime = time
         empty.offsetMilliseconds = offsetMilliseconds
         empty.writeSnapshotHead(to: &bytes)
         bytes.append(state)
@@ -330,7 +331,7 @@ public final class KeyspaceState {
         if loader == nil {
             adopt(try Head(&reader, of: "a snapshot"))
             index = reader.figure()
-            guard rows.read(reader.lengthPrefixed(), timeMilliseconds: timeMilliseconds), reader.isValid else {
+            guard rows.read(reader.lengthPrefixed(), at: time), reader.isValid else {
                 throw .malformed("a snapshot")
             }
             loader = StateLoader(into: partition)
@@ -353,7 +354,8 @@ public final class KeyspaceState {
 
 /// The parts of an entry's payload.
 public struct KeyspaceEntry {
-    public var timeMilliseconds: Int64 { head.timeMilliseconds }
+    public var time: KeyspaceTime { head.time }
+    public var date: UnixTime { time.unixTime(offsetMilliseconds: offsetMilliseconds) }
     public var offsetMilliseconds: Int64 { head.offsetMilliseconds }
     public var conversion: ConversionState { head.conversion }
     public var frames: LoggedFrames

@@ -22,8 +22,7 @@ public final class RequestExecutor {
     /// The frames written since the last entry.
     let frames = FrameBatch()
     public var faults = StrongFaults.injected
-    public var clocks = PeerClocks()
-    /// This node's wall clock differs by more than `LogClock.stepMilliseconds` from the time of the keyspace in use.
+    /// This node's wall clock is ahead of the cluster's time, by which the keyspace in use translates its deadlines.
     var distrustsClock = false
     /// See `RunnerOrder.noteFullVoter`.
     var fullVoter: UInt8?
@@ -316,7 +315,7 @@ public final class RequestExecutor {
     private func export(piece: Int64, of id: Int64) {
         guard let state else { return executor.refuse(.noQuorum, client.reply) }
         let reply = client.reply
-        let time = (state.timeMilliseconds, state.offsetMilliseconds)
+        let time = (state.time, state.offsetMilliseconds)
         do { try state.exports.write(piece: piece, of: id, time: time, on: node, to: &reply.pointee) } catch {
             executor.refuse(error, reply)
         }

@@ -9,7 +9,7 @@ struct RequestRows {
     struct Row {
         let number: UInt64
         var outcome: [UInt8]
-        let timeMilliseconds: Int64
+        let time: KeyspaceTime
 
         func write(_ slotKey: UInt64, to bytes: inout ByteBuffer) {
             bytes.append(littleEndian: slotKey)
@@ -19,7 +19,7 @@ struct RequestRows {
     }
 
     private var rows: [UInt64: Row] = [:]
-    private var agedMilliseconds: Int64 = 0
+    private var aged = KeyspaceTime(milliseconds: 0)
     private var outcomeBytes = 0
 
     /// How long a row keeps its outcome, in the log's time. This is longer than an origin retries.
@@ -32,8 +32,8 @@ struct RequestRows {
     var footprintBytes: Int { outcomeBytes + rows.count * Self.bytesPerRow }
 
     /// Whether the outcomes take so much memory that the log's time should advance for `age`.
-    func awaitsAging(timeMilliseconds now: Int64) -> Bool {
-        outcomeBytes > 1 << 16 && now - agedMilliseconds >= Self.keptMilliseconds / 4
+    func awaitsAging(at now: KeyspaceTime) -> Bool {
+        outcomeBytes > 1 << 16 && now - aged >= Self.keptMilliseconds / 4
     }
 
     subscript(slotKey: UInt64) -> Row? {
@@ -44,14 +44,14 @@ struct RequestRows {
         }
     }
 
-    /// Stores all rows in `bytes`, dated `timeMilliseconds`. Returns false if the input is malformed.
-    mutating func read(_ bytes: ByteView, timeMilliseconds: Int64) -> Bool {
+    /// Stores all rows in `bytes`, dated `time`. Returns false if the input is malformed.
+    mutating func read(_ bytes: ByteView, at time: KeyspaceTime) -> Bool {
         var reader = ByteReader(bytes)
         while !reader.isAtEnd {
             let slotKey = reader.littleEndian(UInt64.self)
             let number = reader.littleEndian(UInt64.self)
             self[slotKey] = Row(
-                number: number, outcome: reader.lengthPrefixed().array, timeMilliseconds: timeMilliseconds)
+                number: number, outcome: reader.lengthPrefixed().array, time: time)
         }
         return reader.isValid
     }
@@ -63,10 +63,10 @@ struct RequestRows {
     }
 
     /// Frees the outcomes of old rows. Their numbers stay, so that a delayed duplicate is still recognized.
-    mutating func age(timeMilliseconds now: Int64) {
-        guard now - agedMilliseconds >= Self.keptMilliseconds / 4 else { return }
-        agedMilliseconds = now
-        for index in rows.values.indices where now - rows.values[index].timeMilliseconds > Self.keptMilliseconds {
+    mutating func age(at now: KeyspaceTime) {
+        guard now - aged >= Self.keptMilliseconds / 4 else { return }
+        aged = now
+        for index in rows.values.indices where now - rows.values[index].time > Self.keptMilliseconds {
             outcomeBytes -= exchange(&rows.values[index].outcome, with: []).count
         }
     }

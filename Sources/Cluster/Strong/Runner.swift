@@ -54,7 +54,6 @@ public final class Runner {
             hosted?.receive(
                 QueuedRequest(request: request, sender: sender, arrivalMilliseconds: now.monotonicMilliseconds))
         case .linkClosed(let sender): hosted?.forget(sender)
-        case .clocks: hosted?.noteClockJump(at: now.monotonicMilliseconds)
         default: break
         }
     }

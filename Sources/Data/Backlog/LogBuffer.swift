@@ -18,11 +18,10 @@ public final class LogBuffer: Sendable {
     public let syncsBeforeSending = Atomic<Bool>(false)
     private let withheld = Atomic<UInt64>(0)
     private let lease = Atomic<Int64>(.max)
-    /// The most by which the wall clock may lead the monotonic clock and still be trusted, from `ClockGuard`. The clock
-    /// lease does not follow a wall clock beyond it.
-    public let trustedOffsetMillisecondsMax = Atomic<Int64>(.max)
-    /// The write gate is shut because of the clock, so writes get its error instead of waiting for a lease.
-    public let isClockRefused = Atomic<Bool>(false)
+    /// The clock lease does not follow a wall clock whose `ClockLead` is beyond this.
+    public let trustedLeadMillisecondsMax = Atomic<Int64>(.max)
+    /// The clock is refused or not yet checked, so writes get the error of a gate instead of waiting for a lease.
+    public let isLeaseWithheld = Atomic<Bool>(false)
     /// This node has written a frame since the last `takeOwnEntries`.
     private let ownEntries = Atomic<Bool>(false)
     private let besideCount = Atomic<Int>(0)
@@ -67,10 +66,13 @@ public final class LogBuffer: Sendable {
         if unixMilliseconds >= leaseMilliseconds { extendLease?(unixMilliseconds, self) }
     }
 
+    /// Extends a lease that has ended. Unlike `reserve`, it marks no stamp as used, so the lease can be lowered again.
+    public func renewLease(atMilliseconds now: Int64) { if now >= leaseMilliseconds { extendLease?(0, self) } }
+
     /// Whether client writes have to wait for a new lease at this wall time.
     @inline(__always)
     public func awaitsLease(atMilliseconds now: Int64) -> Bool {
-        now >= leaseMilliseconds && !isClockRefused.load(ordering: .acquiring)
+        now >= leaseMilliseconds && !isLeaseWithheld.load(ordering: .acquiring)
     }
 
     /// The latest stamp that needs no `reserve`.

@@ -131,7 +131,7 @@ public struct BackupCatalog {
         keys: [KeyPair], into copy: DirectoryCopy?,
         progress: (_ addedBytes: Int) -> Void
     ) throws -> BackupListing? {
-        var listing = BackupListing(lastUnixMilliseconds: backup.fromUnixMilliseconds)
+        var listing = BackupListing()
         var intact: (number: Int, untilUnixMilliseconds: Int64)?
         var checkpoints: [String: [UInt8]] = [:]
         do {
@@ -158,7 +158,6 @@ public struct BackupCatalog {
                 if number > 0 { intact = (number, times.until) }
                 if number == 1 { listing.firstShipmentUnixMilliseconds = times.listed }
                 if number == 0 { listing.fullFileBytes = listing.fileBytes }
-                if isListed { listing.lastUnixMilliseconds = times.listed }
             }
         } catch BackupFailure.damaged(let reason) {
             noteDamage(reason, in: backup.id, intact: intact)

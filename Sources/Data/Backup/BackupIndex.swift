@@ -6,11 +6,11 @@
 ///
 /// Only what the index lists counts. It is the one object whose contents change: an upload that arrives late can put an
 /// earlier index back, which lists less.
-/// All times are those of `BackupClock`.
+/// All times are the cluster's.
 import A2Base
 import A2OS
 
-/// A node's partitions, keyspaces, members and clock offset during a period.
+/// A node's partitions, keyspaces, members and the uncertainty of its dates during a period.
 public struct BackupScope: Equatable, Sendable {
     public var partitions = PartitionSet()
     /// The subset of `partitions` that the node may have held for only a part of the period.
@@ -25,7 +25,7 @@ public struct BackupScope: Equatable, Sendable {
     /// The members to which the node had no link.
     public var silentMembers: [UInt8] = []
     public var formerMembers: [UInt8] = []
-    /// How far the node's own clock, which dates its log, was ahead of the time of the backups (`BackupClock`).
+    /// In a backup of 0.12, how far the node's own clock, which dated its log, was ahead of the time of the backups.
     public var clockLeadMilliseconds: Int64 = 0
     public var uncertaintyMilliseconds: Int64 = 0
 
@@ -43,6 +43,7 @@ public struct BackupScope: Equatable, Sendable {
         scope.members = Set(members + earlier.members).sorted()
         scope.silentMembers = Set(silentMembers + scope.members.filter { !members.contains($0) }).sorted()
         scope.formerMembers.removeAll(where: scope.members.contains)
+        scope.uncertaintyMilliseconds = max(uncertaintyMilliseconds, earlier.uncertaintyMilliseconds)
         return scope
     }
 }

@@ -18,7 +18,7 @@ private enum BlockKind: UInt8 {
 private let filePartBytes = 1 << 20
 private let transferBytes = 8 << 20
 
-/// In the time of `BackupClock`, as Unix milliseconds.
+/// In the cluster's time, as Unix milliseconds.
 struct ObjectTimes {
     /// When the files were listed.
     let listed: Int64

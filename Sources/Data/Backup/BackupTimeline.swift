@@ -22,6 +22,8 @@ public struct RestorePoint {
     /// At most one backup of each member. The backups of the members in `lacks` end before the restore time.
     public let sources: [BackupIndex]
     public let lacks: [Lack]
+    /// How far the clocks were set back, if that has made the restore time occur twice; otherwise 0.
+    fileprivate let stepBackMilliseconds: Int64
 
     /// How long after the restore time another node may have logged a write of a member in `lacks`.
     private static let lateWritesMilliseconds: Int64 = 60_000
@@ -32,29 +34,7 @@ public struct RestorePoint {
     /// The most that the clocks have differed or jumped in the part of the logs that is searched for the restore time.
     public var uncertaintyMilliseconds: Int64 {
         sources.flatMap { source in searchedScopes(of: source).map { source.scopes[$0].scope.uncertaintyMilliseconds } }
-            .max() ?? 0
-    }
-
-    /// A change of a clock's lead over the time of the backups, at some time of a period.
-    public struct ClockStep {
-        public let formerLeadMilliseconds: Int64
-        public let milliseconds: Int64
-        public let unixMilliseconds: ClosedRange<Int64>
-    }
-
-    /// The steps of the nodes' clocks in the part of the logs that is searched.
-    public var clockSteps: [ClockStep] {
-        sources.flatMap { source in
-            searchedScopes(of: source).map { index in
-                let former = index > 0 ? source.scopes[index - 1].scope.clockLeadMilliseconds : 0
-                let (start, scope) = source.scopes[index]
-                let end =
-                    source.scopes.dropFirst(index + 1).first?.afterUnixMilliseconds ?? source.untilUnixMilliseconds
-                return ClockStep(
-                    formerLeadMilliseconds: former, milliseconds: scope.clockLeadMilliseconds - former,
-                    unixMilliseconds: start...max(start, end))
-            }
-        }.filter { $0.milliseconds != 0 }
+            .reduce(stepBackMilliseconds, max)
     }
 
     private func searchedScopes(of source: BackupIndex) -> [Int] {
@@ -191,7 +171,20 @@ public struct BackupTimeline {
         // A node without a vote may never have seen a short-lived keyspace, whose voters may be the lacking members.
         let keyspaces = Set(scopes.flatMap { $0.allKeyspaces + (lacks.isEmpty ? [] : $0.endedKeyspaces) })
         guard partitions == .all, keyspaces.isSubset(of: scopes.flatMap(\.heldKeyspaces)) else { return nil }
-        return RestorePoint(unixMilliseconds: time, sources: sources, lacks: lacks)
+        let step = sources.map { stepBackMilliseconds(repeating: time, in: $0) }.max() ?? 0
+        return RestorePoint(unixMilliseconds: time, sources: sources, lacks: lacks, stepBackMilliseconds: step)
+    }
+
+    /// An upper bound of the step back after which this backup has reached `time` for the second time; 0 without one.
+    private func stepBackMilliseconds(repeating time: Int64, in backup: BackupIndex) -> Int64 {
+        let own = backups.filter { $0.node == backup.node && $0.sequence <= backup.sequence }
+        return own.filter(followsStepBack).map { first in
+            // The step came within an interval after the last shipment by the former time.
+            let end = own.filter { $0.sequence < first.sequence }.map {
+                $0.untilUnixMilliseconds + 2 * $0.intervalMilliseconds
+            }
+            return end.max().map { time <= $0 ? $0 - first.fromUnixMilliseconds : 0 } ?? 0
+        }.max() ?? 0
     }
 
     /// Whether an earlier backup of the same node had already reached this time.

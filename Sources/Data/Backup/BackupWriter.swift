@@ -41,15 +41,16 @@ public struct BackupWriter {
         self.keys = keys
         observed = scope
         let end = previous?.untilUnixMilliseconds ?? .max
-        // The times of the directory's snapshots are those of the node's own clock.
+        // A process of 0.12 has dated the directory's snapshots by the node's own clock.
         let last = previous?.scope(at: end).flatMap {
-            $0.clockLeadMilliseconds == 0 && scope.clockLeadMilliseconds == 0 && end < index.fromUnixMilliseconds
-                ? $0 : nil
+            $0.clockLeadMilliseconds == 0 && end < index.fromUnixMilliseconds ? $0 : nil
         }
         directory = LiveDirectory(path, sinceUnixMilliseconds: last == nil ? .max : end, isForBackup: true)
         let files = try directory.listChanges()
         if var last, let previous, directory.hasHistory(since: previous.keyspaceSnapshots) {
             last.endedKeyspaces = previous.endedKeyspaces
+            // A process dates its log by its own clock until it hears a peer.
+            last.uncertaintyMilliseconds = max(last.uncertaintyMilliseconds, scope.uncertaintyMilliseconds)
             var earlier = scope.extended(backTo: last)
             earlier.heldKeyspaces = directory.heldKeyspaces.map(\.description)
             earlier.uncertaintyMilliseconds = max(scope.uncertaintyMilliseconds, last.uncertaintyMilliseconds)
@@ -111,7 +112,7 @@ public struct BackupWriter {
     /// before `time`. `scope` is observed after that time, and `endedKeyspaces` before it. `willSend` is called with the
     /// new `position` before the upload.
     public mutating func ship(
-        untilUnixMilliseconds time: Int64, scope: BackupScope, endedKeyspaces: [String], clock: BackupClock,
+        untilUnixMilliseconds time: Int64, scope: BackupScope, endedKeyspaces: [String],
         willSend: (BackupPosition) -> Void
     ) throws {
         invariant(unconfirmed == nil, "a shipment overtakes one that may still arrive")
@@ -119,7 +120,8 @@ public struct BackupWriter {
         var advanced = directory
         let files = try advanced.listChanges()
         let now = SystemClock.monotonicMilliseconds
-        let times = ObjectTimes(listed: clock.time(atMonotonic: now), until: max(time, index.untilUnixMilliseconds + 1))
+        let times = ObjectTimes(
+            listed: SystemClock.clusterMilliseconds, until: max(time, index.untilUnixMilliseconds + 1))
         unconfirmed = Shipment(
             files: files, directory: advanced, times: times, scope: scope, endedKeyspaces: endedKeyspaces,
             monotonicMilliseconds: now)

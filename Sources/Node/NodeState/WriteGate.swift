@@ -8,7 +8,7 @@ public struct WriteGate: Sendable, Equatable {
     public enum Reason: Comparable, Sendable {
         /// The node leaves, has left, was expelled or has forked. Owner: `PeerNetwork.barWrites`.
         case barred
-        /// This node's clock is ahead of those of the peers. Owner: `Replicator.checkClock`.
+        /// See `ClockRefusal`. Owner: `Replicator.checkClock`.
         case clock
         /// A member has reported this node's removal, and too few others contradict it. Owner:
         /// `PeerNetwork.checkMembership`.

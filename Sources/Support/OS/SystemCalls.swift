@@ -8,6 +8,8 @@ public protocol SystemCalls: AnyObject {
     var wallNanoseconds: Int64 { get }
     var monotonicNanoseconds: Int64 { get }
     var rawNanoseconds: Int64 { get }
+    /// Each simulated process has its own `SystemClock.clusterLead`.
+    var clusterLead: ClockLead? { get set }
     func randomBytes(_ count: Int) -> [UInt8]
 
     var environment: [String: String] { get }

@@ -1,17 +1,58 @@
 /// The system clocks. The pure modules never read a clock; they receive the time as an argument.
+import A2Base
 import A2CLinux
 import Glibc
+import Synchronization
 
 public enum SystemClock {
-    /// Unix time.
+    /// The storage of `clusterLead`, in which `.min` stands for nil.
+    private static let clusterLeadMilliseconds = Atomic<Int64>(.min)
+
+    /// The cluster's clock, which the peer thread of a node keeps up to date. Nil while the process has only the clock
+    /// of its machine.
+    public static var clusterLead: ClockLead? {
+        get {
+            if let simulated { return simulated.clusterLead }
+            let milliseconds = clusterLeadMilliseconds.load(ordering: .relaxed)
+            return milliseconds == .min ? nil : ClockLead(milliseconds: milliseconds)
+        }
+        set {
+            if let simulated {
+                simulated.clusterLead = newValue
+            } else {
+                clusterLeadMilliseconds.store(newValue?.milliseconds ?? .min, ordering: .relaxed)
+            }
+        }
+    }
+
+    /// The wall clock of the machine, without any correction. Only the cluster's clock needs it.
     @inline(__always)
-    public static var wallMilliseconds: Int64 { wallNanoseconds / 1_000_000 }
+    public static var machineTime: UnixTime { UnixTime(milliseconds: machineNanoseconds / 1_000_000) }
 
     @inline(__always)
-    public static var wallMicroseconds: Int64 { wallNanoseconds / 1_000 }
+    private static var machineNanoseconds: Int64 { simulated?.wallNanoseconds ?? a2_wall_nanoseconds() }
 
+    /// Unix time: that of the machine, or of the cluster if that is later.
+    public static var wallMilliseconds: Int64 { wallMilliseconds(after: monotonicTime) }
+
+    /// `wallMilliseconds` for a caller that has just read the monotonic clock.
     @inline(__always)
-    private static var wallNanoseconds: Int64 { simulated?.wallNanoseconds ?? a2_wall_nanoseconds() }
+    public static func wallMilliseconds(after monotonic: MonotonicTime) -> Int64 {
+        let machine = machineTime
+        return max(machine, clusterLead?.time(at: monotonic, preferring: machine) ?? machine).milliseconds
+    }
+
+    public static var wallMicroseconds: Int64 {
+        let corrected = wallMilliseconds * 1000
+        return max(corrected, machineNanoseconds / 1000)
+    }
+
+    /// The cluster's Unix time, even if the machine's is later. It dates the logs and the backups.
+    public static var clusterMilliseconds: Int64 {
+        let monotonic = monotonicTime
+        let machine = machineTime
+        return (clusterLead?.time(at: monotonic, preferring: machine) ?? machine).milliseconds
+    }
 
     /// The date of RFC 5322, in UTC: "Thu, 01 Jan 1970 00:00:00 +0000".
     public static func mailDate(unixSeconds: Int) -> String {
@@ -30,10 +71,15 @@ public enum SystemClock {
     @inline(__always)
     public static var monotonicMilliseconds: Int64 { monotonicNanoseconds / 1_000_000 }
 
+    @inline(__always)
+    public static var monotonicTime: MonotonicTime { MonotonicTime(milliseconds: monotonicMilliseconds) }
+
     /// A monotonic clock that NTP does not adjust. It drifts a little all the time, whereas the other one
     /// runs a twelfth faster or slower while a clock is slewed. The two count from different points.
     @inline(__always)
     public static var rawMilliseconds: Int64 { (simulated?.rawNanoseconds ?? a2_raw_nanoseconds()) / 1_000_000 }
+
+    public static var rawTime: RawTime { RawTime(milliseconds: rawMilliseconds) }
 
     /// A counter for timing single commands; see `TickScale`. On x86-64 it is the processor's, at a third of the cost
     /// of a clock. Elsewhere it is the monotonic clock.

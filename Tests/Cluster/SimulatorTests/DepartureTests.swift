@@ -141,22 +141,24 @@ import Testing
         #expect(desk.lines.contains { $0.contains("clock") })
     }
 
-    @Test("The error follows a clock that is being corrected, and ends if the correction goes too far")
+    @Test("The error follows a clock that is being corrected, and ends with the correction")
     func correctedClock() throws {
         let desk = try Desk()
         let (from, _) = try desk.becomeWritable()
         func error(leadSeconds: Int64) -> String? {
+            desk.now += leadSeconds * 1000
+            defer { desk.now -= leadSeconds * 1000 }
             for _ in 0..<2 {
-                var heartbeat = Heartbeat(unixMilliseconds: desk.now - leadSeconds * 1000 - 900)
+                var heartbeat = Heartbeat(unixMilliseconds: desk.now - leadSeconds * 1000)
                 heartbeat.counted = [desk.node.replica, desk.peer.replica]
                 desk.say(.heartbeat(heartbeat), from)
                 desk.pass(600)
             }
             return desk.node.core.node[gate: .clock]?.text
         }
-        #expect(error(leadSeconds: 3600)?.contains("3600 seconds ahead") == true)
-        #expect(error(leadSeconds: 300)?.contains("300 seconds ahead") == true)
-        #expect(error(leadSeconds: -300) == nil)
-        #expect(desk.lines.contains { $0.contains("seconds behind") })
+        #expect(error(leadSeconds: 0) == nil)
+        #expect(error(leadSeconds: 3650)?.contains("clock is 36") == true)
+        #expect(error(leadSeconds: 250)?.contains("clock is 2") == true)
+        #expect(error(leadSeconds: -30) == nil)
     }
 }

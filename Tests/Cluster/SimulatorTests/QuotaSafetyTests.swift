@@ -167,18 +167,11 @@ import Testing
             },
             Rule("fixed windows go by the stamps' clock", fault: .cutsWindowsByWall, quota: "fixed 30 4000 0") {
                 world, quota in
-                world.cluster.slots[1].clock.skewMilliseconds -= 2500
-                world.pass(4000 - world.cluster.now % 4000 + 3500)
-                for index in [0, 2] { world.take(index, quota, 10) }
+                world.cluster.slots[0].clock.skewMilliseconds += 2500
+                world.pass(4000 - world.cluster.now % 4000 + 1000)
+                world.take(0, quota, 10)
                 world.pass(1000)
                 world.drain(quota, on: 1, for: 1500)
-            },
-            Rule("a slow clock does not date bookings", fault: .datesByOwnClock, quota: long) { world, quota in
-                world.cluster.slots[2].clock.skewMilliseconds -= 3_600_000
-                world.drain(quota, on: 0, 1, 2)
-                world.cluster.slots[2].clock.skewMilliseconds += 3_600_000
-                world.crashAndStart(2)
-                world.drain(quota, on: 2, for: 6000)
             },
             Rule("a newcomer waits for all members", fault: .admitsNewcomerAtOnce, quota: long) { world, quota in
                 world.isolate(2)
@@ -219,6 +212,18 @@ import Testing
             if hasRule { #expect(world.cluster.failures == []) }
         }
     #endif
+
+    @Test("A slow clock does not date bookings") func slowClock() {
+        let world = QuotaWorld(nodes: 3)
+        let quota = world.make("sliding 30 60000 0")
+        world.set(quota, on: 1)
+        world.cluster.slots[2].clock.skewMilliseconds -= 3_600_000
+        world.drain(quota, on: 0, 1, 2)
+        world.cluster.slots[2].clock.skewMilliseconds += 3_600_000
+        world.crashAndStart(2)
+        world.drain(quota, on: 2, for: 6000)
+        #expect(world.violations.isEmpty, "\(quota.admitted) admitted, \(world.violations)")
+    }
 
     @Test("A start with a clock that is ahead refills nothing") func wrongClock() {
         let world = QuotaWorld(nodes: 3)

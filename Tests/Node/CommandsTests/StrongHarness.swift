@@ -51,6 +51,8 @@ final class StrongHarness {
     var steadyMilliseconds: Int64 = 1000
     private var clients: [Client] = []
     private var epoch = 0
+    /// When the last entry has reached the next owner.
+    var lastEntry: RawTime?
 
     init(faults: StrongFaults = [], voters count: Int = 3, hashSeed: UInt64 = 0) throws {
         base = NodeHarness(databaseCount: Limits.storedDatabases)
@@ -116,7 +118,7 @@ final class StrongHarness {
         try catchUp(voter)
         owner = voter
         epoch += 1
-        try order(.serve(Ballot(counter: epoch, voter: VoterID(rawValue: 1))), to: voter)
+        try order(.serve(Ballot(counter: epoch, voter: VoterID(rawValue: 1)), lastEntry: lastEntry), to: voter)
         announceRoute()
     }
 
@@ -139,7 +141,10 @@ final class StrongHarness {
         for output in voters[voter].runner.takeOutputs() {
             switch output {
             case .runner(_, .propose(let proposal)):
-                if !proposal.payload.isEmpty { log.append(proposal.payload) }
+                if !proposal.payload.isEmpty {
+                    log.append(proposal.payload)
+                    lastEntry = now(at: voter).raw
+                }
                 voters[voter].applied = log.count
                 replies += proposal.replies + proposal.notices
             case .runner(_, .snapshotChunk(let chunk, let isLast)):

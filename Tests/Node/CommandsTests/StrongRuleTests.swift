@@ -131,7 +131,7 @@ import Testing
             _ = try world.run(client, "SET lock a PX 5")
             world.pass(milliseconds: 8)
             let first = try world.run(client, "EXISTS lock")
-            world.voters[1].clockOffsetMilliseconds = -500
+            world.lastEntry = RawTime(milliseconds: world.steadyMilliseconds)
             try world.makeOwner(1)
             return "\(try first == ":1" || world.run(client, "EXISTS lock") == ":0")"
         }
@@ -218,7 +218,7 @@ import Testing
         }
     }
 
-    @Test("Reads and idle time write an entry only when a key expires") func quietLog() throws {
+    @Test("Reads and idle time write an entry only every ten seconds, and when a key expires") func quietLog() throws {
         let world = try StrongHarness()
         let client = world.connect()
         let near = world.connect()
@@ -231,9 +231,9 @@ import Testing
             world.step(0)
             #expect(try [client, near].map { try world.run($0, "TTL k") } == [":\(left)", ":\(left)"])
         }
-        #expect(world.log.count == 1)
+        #expect(world.log.count == 10)
         world.pass(milliseconds: 1001)
-        #expect(try world.run(client, "GET k") == "$-1" && world.log.count == 2)
+        #expect(try world.run(client, "GET k") == "$-1" && world.log.count == 11)
     }
 
     @Test("Large reads of a pipeline are not logged, and its retry gives replies that fit one order")

@@ -35,7 +35,7 @@ private let three = Layout(options: ["backup-log-seconds=1"])
 
     @Test(
         "A clock that jumps while the store is away does not move the cut of earlier or later times",
-        arguments: [single, three], [3_600_000, -3_600_000])
+        arguments: [(single, 3_600_000), (three, 3_600_000), (three, -3_600_000)] as [(Layout, Int64)])
     func clockJumpInOutage(layout: Layout, milliseconds: Int64) {
         simulate(layout) { cluster in
             cluster.expectedErrors.append("clock")
@@ -94,7 +94,7 @@ private let three = Layout(options: ["backup-log-seconds=1"])
     }
 
     @Test(
-        "Each time around a step of all clocks restores exactly the earlier writes",
+        "Each time around a step of all clocks restores exactly the earlier writes, or the restore reports the step",
         arguments: [-20_000, 20_000], [false, true])
     func timesAroundStep(stepMilliseconds: Int64, losesMember: Bool) {
         simulate(Layout(hasKeyspace: true)) { cluster in
@@ -102,7 +102,6 @@ private let three = Layout(options: ["backup-log-seconds=1"])
             cluster.scheduleBackups()
             if losesMember { cluster.stop(cluster[3]) }
             cluster.pass(milliseconds: 25_000)
-            // For some seconds after the step, the backups are still dated by the former time, which is the true one.
             var times: [Int64] = []
             for count in 1...16 {
                 if count == 12 { for node in cluster.nodes { node.machine.wallOffsetMilliseconds += stepMilliseconds } }
@@ -110,24 +109,24 @@ private let three = Layout(options: ["backup-log-seconds=1"])
                 times.append(cluster.moment())
                 cluster.pass(milliseconds: 300)
             }
-            cluster.pass(milliseconds: 4000)
+            // After a step back, the backups reach these times again.
+            cluster.pass(milliseconds: 30_000)
             let store = cluster.store.copy()
-            let periods = cluster.restorablePeriods(in: store)
-            for (index, time) in times.enumerated() where index < 11 || periods.contains(where: { $0 ~= time }) {
+            for (index, time) in times.enumerated() {
                 let target = cluster.addSpareNode(mounting: store)
-                cluster.restore("--until \(time)", on: target)
+                let uncertainty = cluster.restore("--until \(time)", on: target)["uncertainty-ms"]?.int64 ?? 0
                 let counts = cluster.ask(target, "MGET s:count count").leaves
                 cluster.expect(
-                    counts.allSatisfy { $0 == "\(index + 1)" }, "write \(index + 1) is restored as \(counts)")
+                    counts.allSatisfy { $0 == "\(index + 1)" } || uncertainty >= abs(stepMilliseconds),
+                    "write \(index + 1) is restored as \(counts), with an uncertainty of \(uncertainty) ms")
                 cluster.discard(target)
             }
             if losesMember { cluster.start(cluster[3]) }
         }
     }
 
-    @Test("A second step of the same size, of the only clock or of one of three, moves no cut", arguments: [1, 3])
-    func secondStep(nodeCount: Int) {
-        simulate(Layout(regions: [nodeCount], hasKeyspace: true)) { cluster in
+    @Test("A step of one clock, after one of all clocks, moves no cut") func secondStep() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
             cluster.expectedErrors.append("clock")
             cluster.scheduleBackups()
             cluster.ask(cluster[1], "SET s:count 0")
@@ -136,11 +135,10 @@ private let three = Layout(options: ["backup-log-seconds=1"])
             cluster.pass(milliseconds: 35_000)
             var times: [Int64] = []
             for count in 1...8 {
-                if count == 4 { cluster[nodeCount].machine.wallOffsetMilliseconds -= 10_000 }
+                if count == 4 { cluster[3].machine.wallOffsetMilliseconds -= 10_000 }
                 cluster.pass(milliseconds: 1000)
                 cluster.ask(cluster[1], "INCR s:count")
-                // The backups have followed the first step only if several clocks have made it.
-                times.append(cluster.moment() - (nodeCount > 1 ? 10_000 : 0))
+                times.append(cluster.moment() - 10_000)
                 cluster.pass(milliseconds: 500)
             }
             cluster.pass(milliseconds: 9000)
@@ -167,7 +165,7 @@ private let three = Layout(options: ["backup-log-seconds=1"])
         }
     }
 
-    @Test("A node that starts with a wrong clock beside one peer waits for a third before it dates a backup")
+    @Test("A node that starts with a wrong clock beside one peer does not date a backup by it")
     func tiedClocks() {
         simulate(three) { cluster in
             cluster.expectedErrors.append("clock")

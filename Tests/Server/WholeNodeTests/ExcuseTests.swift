@@ -281,8 +281,8 @@ private typealias Verdicts = (inside: Excuse?, outside: [Excuse?])
             return (signing.excuseForUnknownSigner, [withoutHurry, guarantees.excuseForUnknownSigner])
         case .inexactTime:
             guarantees.clockErrors = [(1, 10_000...20_000, 3000)]
-            let verdicts = [(43_000, true), (43_001, true), (23_001, false)].map {
-                guarantees.unreportedClockErrorMilliseconds(at: $0, hasStrongKeys: $1) > 0 ? excuse : nil
+            let verdicts = [23_000, 23_001].map {
+                guarantees.unreportedClockErrorMilliseconds(at: $0) > 0 ? excuse : nil
             }
             return (verdicts[0], Array(verdicts.dropFirst()))
         case .lackingBackup:

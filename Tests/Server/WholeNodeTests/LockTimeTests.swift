@@ -1,4 +1,5 @@
 /// The TTLs of strong keys beside wrong clocks. The simulation's own time is the truth for each of them.
+import A2Base
 import A2RESP
 import A2RESPClient
 import A2Simulator
@@ -22,8 +23,8 @@ private final class LockStory {
     private var locks: [Lock] = []
     private var absent: SimulatedNode?
     private var clockErrorMilliseconds: Int64 = 0
-    /// The largest difference between two clocks that an owner may have had to choose between.
-    private var tieMilliseconds: Int64 = 0
+    /// The largest error so far. It can be in the offset that the log records, and in the first clocks after a start.
+    private var clockErrorMillisecondsMax: Int64 = 0
 
     private static let lockMilliseconds: Int64 = 100_000_000
     private static let errorMillisecondsMax: Int64 = 200
@@ -44,6 +45,8 @@ private final class LockStory {
             let step = cluster.pick(Step.allCases + [.lock, .lock])
             cluster.note("step \(step)")
             take(step)
+            clockErrorMillisecondsMax = max(clockErrorMillisecondsMax, abs(clockErrorMilliseconds))
+            allowForRestarts()
             checkLocks()
         }
     }
@@ -58,7 +61,6 @@ private final class LockStory {
         case .wait: cluster.pass(milliseconds: cluster.random(below: 4000))
         case .waitLong: cluster.pass(milliseconds: cluster.random(below: 20_000))
         case .moveOwner:
-            allowForElection()
             cluster.ask(asked, "A2.KEYSPACE OWNER s \(cluster.pick(running).id)")
             cluster.ask(asked, "A2.KEYSPACE OWNER s AUTO")
         case .stopOrStart, .killOrStart:
@@ -70,13 +72,12 @@ private final class LockStory {
                 absent = cluster.pick(running)
                 if let absent { end(absent, isOrderly: step == .stopOrStart) }
             }
-            allowForElection()
         case .restartOne, .restartAll:
             let nodes = step == .restartAll ? running : [cluster.pick(running)]
             for node in nodes { end(node, isOrderly: cluster.random(below: 2) == 0) }
             cluster.pass(milliseconds: cluster.random(below: 10_000))
             for node in nodes { cluster.start(node) }
-            allowForElection()
+            if step == .restartAll { allowForDowntime() }
         case .setClock:
             // A clock that is a little slow is the hardest to tell from a right one.
             let error: Int64 = cluster.pick([
@@ -111,8 +112,6 @@ private final class LockStory {
         for node in cluster.members { node.machine.wallOffsetMilliseconds += step }
         if clockErrorMilliseconds == 0, cluster.random(below: 2) == 0 { take(.killOrStart) }
         lock()
-        // The keyspace's time gives up a lead of less than a second by running slower, which takes up to 20 seconds.
-        if step < 0 { allowForLag(milliseconds: min(-step, 1000)) }
         cluster.pass(milliseconds: 20_000)
     }
 
@@ -121,11 +120,19 @@ private final class LockStory {
         if isOrderly { cluster.stop(node) } else { node.process?.kill() }
     }
 
-    /// After a tie of two clocks, an owner may end older TTLs late by their difference, and the next one may add twice
-    /// that. The story does not know whether an election has met a tie, so this bound is tight only with right clocks.
-    private func allowForElection() {
-        tieMilliseconds = max(tieMilliseconds, abs(clockErrorMilliseconds))
-        allowForLag(milliseconds: 3 * tieMilliseconds)
+    /// Only the wall clocks can measure a period in which all voters were down.
+    private func allowForDowntime() {
+        let error = min(clockErrorMillisecondsMax, 60_000)
+        for (index, lock) in locks.enumerated() {
+            locks[index].endMilliseconds =
+                lock.endMilliseconds.lowerBound - error...lock.endMilliseconds.upperBound + error
+        }
+    }
+
+    /// The time since the last entry is lost if no running voter has received that entry in its present run.
+    private func allowForRestarts() {
+        let isLost = running.allSatisfy { cluster.nowMilliseconds - $0.startMilliseconds < 10_000 }
+        if isLost, absent != nil { allowForLag(milliseconds: 10_000) }
     }
 
     private func allowForLag(milliseconds: Int64) {
@@ -149,16 +156,18 @@ private final class LockStory {
             let start = cluster.nowMilliseconds
             let left = cluster.ask(asked, "PTTL \(lock.key)").integer ?? 0
             let early = lock.endMilliseconds.lowerBound - (cluster.nowMilliseconds + left)
-            let late = start + left - lock.endMilliseconds.upperBound
+            // A time that leads the clocks runs slightly slow.
+            let slowedMilliseconds = (start + Self.lockMilliseconds - lock.endMilliseconds.upperBound) / 2000
+            let late = start + left - lock.endMilliseconds.upperBound - slowedMilliseconds
             cluster.expect(early < Self.errorMillisecondsMax, "\(lock.key) ends \(early) ms early")
-            cluster.expect(late < Self.errorMillisecondsMax, "\(lock.key) ends \(late) ms later than a tie explains")
+            cluster.expect(late < Self.errorMillisecondsMax, "\(lock.key) ends \(late) ms late")
         }
     }
 }
 
 extension SimulatedCluster {
     /// Sets a lock of 100 seconds, whose value is the simulated time at which it has to end.
-    fileprivate func lock() {
+    func lock() {
         ask(self[2], "EXISTS s:lock")
         ask(self[2], "SET s:lock \(nowMilliseconds + 100_000) PX 100000")
     }
@@ -178,7 +187,7 @@ extension SimulatedCluster {
         }
     }
 
-    fileprivate func checkLock(afterMilliseconds milliseconds: Int) {
+    func checkLock(afterMilliseconds milliseconds: Int) {
         pass(milliseconds: milliseconds)
         let end = ask(self[2], "GET s:lock").text.flatMap { Int64($0) } ?? 0
         let error = (ask(self[2], "PTTL s:lock").integer ?? 0) - (end - nowMilliseconds)
@@ -195,23 +204,58 @@ extension SimulatedCluster {
         #expect(outcome.failure == nil, "A2_SEED=\(seed)")
     }
 
-    @Test("A lock keeps its length although the keyspace's time was about to catch up when it was granted")
-    func grantBeforeCatchingUp() {
+    @Test("The time in which all voters are down counts, also if one clock is then an hour off", arguments: [-1, 0, 1])
+    func downtime(errorHours: Int64) {
         simulate(Layout(hasKeyspace: true)) { cluster in
             cluster.expectedErrors.append("clock")
-            for node in cluster.nodes { cluster.stop(node) }
-            cluster[1].machine.wallOffsetMilliseconds -= 20_000
-            cluster.pass(milliseconds: 20_000)
-            for id in [1, 2] { cluster.start(cluster[id]) }
-            cluster.ask(cluster[2], "SET s:first me PX 20000")
-            cluster.start(cluster[3])
-            cluster.pass(milliseconds: 8000)
-            // With two clocks that disagree, the time waits for ten minutes after the end of the last TTL.
-            cluster.crash([cluster[3]], losesPower: false) {
-                cluster.pass(milliseconds: 20_000)
-                cluster.lock()
+            cluster.lock()
+            cluster.crash(cluster.nodes, losesPower: true) {
+                cluster[1].machine.wallOffsetMilliseconds += errorHours * 3_600_000
+                cluster.pass(milliseconds: 40_000)
             }
-            cluster.checkLock(afterMilliseconds: 10_000)
+            cluster.checkLock(afterMilliseconds: 0)
+        }
+    }
+
+    @Test(
+        "An owner that has restarted learns the time from a voter that has kept running", arguments: [-20_000, 20_000])
+    func restartedOwner(stepMilliseconds: Int64) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.expectedErrors.append("clock")
+            cluster.makeOwner(1)
+            cluster.lock()
+            for id in [3, 1] { cluster[id].process?.kill() }
+            cluster.pass(milliseconds: 20_000)
+            for node in cluster.nodes { node.machine.wallOffsetMilliseconds += stepMilliseconds }
+            cluster.pause(cluster[2]) {
+                cluster.start(cluster[1])
+                cluster.pass(milliseconds: 3000)
+            }
+            cluster.makeOwner(1)
+            cluster.checkLock(afterMilliseconds: 0)
+            cluster.start(cluster[3])
+        }
+    }
+
+    @Test("A rolling restart changes no TTL") func rollingRestart() {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            cluster.lock()
+            cluster.pass(milliseconds: 7000)
+            for node in cluster.nodes + cluster.nodes { cluster.restart(node) }
+            cluster.checkLock(afterMilliseconds: 0)
+        }
+    }
+
+    @Test("Versions return to Unix time after the oscillators have gained or lost", arguments: [-200, 200])
+    func oscillator(milliseconds: Int64) {
+        simulate(Layout(regions: [1], hasKeyspace: true)) { cluster in
+            cluster.ask(cluster[1], "SET s:k v")
+            cluster.slew(cluster[1], milliseconds: milliseconds)
+            cluster.pass(milliseconds: milliseconds < 0 ? 400_000 : 0)
+            let version = cluster.ask(cluster[1], "A2.SET s:k v").integer ?? 0
+            let time = Stamp(tick: UInt64(version), replica: Replica(node: 1)).unixMilliseconds
+            let lead = time - cluster[1].machine.unixMilliseconds
+            cluster.expect(abs(lead) < 50, "the version leads the clock by \(lead) ms")
         }
     }
 
@@ -227,30 +271,6 @@ extension SimulatedCluster {
             cluster.lock()
             if losesOwner { cluster.restart(cluster[1]) { cluster.checkLock(afterMilliseconds: 10_000) } }
             cluster.checkLock(afterMilliseconds: 10_000)
-        }
-    }
-
-    @Test("A lock keeps its length when slow clocks are corrected later", arguments: [700, 20_000])
-    func grantBeforeStep(stepMilliseconds: Int64) {
-        simulate(Layout(hasKeyspace: true)) { cluster in
-            cluster.expectedErrors.append("clock")
-            cluster.lock()
-            cluster.pass(milliseconds: 5000)
-            for node in cluster.nodes { node.machine.wallOffsetMilliseconds += stepMilliseconds }
-            cluster.checkLock(afterMilliseconds: 20_000)
-        }
-    }
-
-    @Test("An idle owner records a step of the clocks before it fails", arguments: [0, 1700, 3400])
-    func stepWhileIdle(phaseMilliseconds: Int) {
-        simulate(Layout(hasKeyspace: true)) { cluster in
-            cluster.expectedErrors.append("clock")
-            cluster.makeOwner(1)
-            cluster.lock()
-            cluster.pass(milliseconds: 10_000 + phaseMilliseconds)
-            for node in cluster.nodes { node.machine.wallOffsetMilliseconds += 20_000 }
-            cluster.pass(milliseconds: 2500)
-            cluster.crash([cluster[1]], losesPower: true) { cluster.checkLock(afterMilliseconds: 10_000) }
         }
     }
 
@@ -304,73 +324,6 @@ extension SimulatedCluster {
         }
     }
 
-    @Test("A lock keeps its length although the next owner was slewed beside a dead voter", arguments: [false, true])
-    func slewBesideDeadVoter(startsBehind: Bool) {
-        simulate(Layout(hasKeyspace: true)) { cluster in
-            cluster.expectedErrors.append("clock")
-            cluster.makeOwner(2)
-            cluster.crash([cluster[1]], losesPower: false) {
-                if startsBehind {
-                    cluster.stop(cluster[3])
-                    cluster[3].machine.wallOffsetMilliseconds -= 3000
-                    cluster.start(cluster[3])
-                    cluster.pass(milliseconds: 5000)
-                }
-                cluster.lock()
-                cluster.slew(cluster[3], milliseconds: 3000)
-            }
-            cluster.pass(milliseconds: 10_000)
-            cluster.makeOwner(3)
-            cluster.checkLock(afterMilliseconds: 0)
-        }
-    }
-
-    @Test("Beside a dead voter, the owner does not follow a slew of either clock", arguments: [2, 3], [-3000, 3000])
-    func slewInTie(id: Int, milliseconds: Int64) {
-        simulate(Layout(hasKeyspace: true)) { cluster in
-            cluster.expectedErrors.append("clock")
-            cluster.makeOwner(2)
-            cluster.crash([cluster[1]], losesPower: false) {
-                cluster.lock()
-                cluster.slew(cluster[id], milliseconds: milliseconds)
-                cluster.checkLock(afterMilliseconds: 1000)
-            }
-            cluster.checkLock(afterMilliseconds: 10_000)
-        }
-    }
-
-    @Test("A lock keeps its length although the slow clock with which its owner began is then slewed")
-    func slewAfterSlowStart() {
-        simulate(Layout(hasKeyspace: true)) { cluster in
-            cluster.expectedErrors.append("clock")
-            for node in cluster.nodes { cluster.stop(node) }
-            cluster[1].machine.wallOffsetMilliseconds -= 3000
-            cluster.pass(milliseconds: 5000)
-            for id in [1, 2] { cluster.start(cluster[id]) }
-            cluster.lock()
-            cluster[1].machine.slew(milliseconds: 3000)
-            // Only a busy owner reads the clocks often enough to take a slew for small errors.
-            for _ in 0..<180 { cluster.checkLock(afterMilliseconds: 200) }
-            cluster.start(cluster[3])
-            cluster.checkLock(afterMilliseconds: 10_000)
-        }
-    }
-
-    @Test("The error of a voter's clock does not add up when that voter is cut off many times", arguments: [-80, 80])
-    func manyIsolations(errorMilliseconds: Int64) {
-        simulate(Layout(hasKeyspace: true)) { cluster in
-            cluster.makeOwner(1)
-            cluster[3].machine.wallOffsetMilliseconds += errorMilliseconds
-            cluster.lock()
-            for _ in 0..<8 {
-                cluster.isolate(cluster[3]) { cluster.pass(milliseconds: 3000) }
-                cluster.pass(milliseconds: 4000)
-            }
-            cluster.makeOwner(3)
-            cluster.checkLock(afterMilliseconds: 0)
-        }
-    }
-
     @Test(
         "Clocks that go back and forth do not lengthen a lock",
         arguments: [[600, -600, 600, -600], [-1500, 700], [400, -900]])
@@ -406,30 +359,4 @@ extension SimulatedCluster {
         }
     }
 
-    @Test("A lock keeps its length although the owner has begun less than a second behind", arguments: [false, true])
-    func smallLag(handsOver: Bool) {
-        simulate(Layout(hasKeyspace: true)) { cluster in
-            cluster.expectedErrors.append("clock")
-            for node in cluster.nodes { cluster.stop(node) }
-            cluster[1].machine.wallOffsetMilliseconds -= 900
-            cluster.pass(milliseconds: 5000)
-            for id in [1, 2] { cluster.start(cluster[id]) }
-            cluster.lock()
-            cluster.start(cluster[3])
-            if handsOver { cluster.makeOwner(3) }
-            cluster.checkLock(afterMilliseconds: 25_000)
-        }
-    }
-
-    @Test("Beside a dead voter, the owner does not follow a small error of its own clock") func smallError() {
-        simulate(Layout(hasKeyspace: true)) { cluster in
-            cluster.makeOwner(1)
-            cluster.crash([cluster[3]], losesPower: false) {
-                cluster.pass(milliseconds: 5000)
-                cluster.lock()
-                cluster[1].machine.wallOffsetMilliseconds += 900
-                cluster.checkLock(afterMilliseconds: 20_000)
-            }
-        }
-    }
 }

@@ -118,34 +118,6 @@ extension SimulatedCluster {
         }
     }
 
-    @Test(
-        "A node whose slow clock holds back the writes of its peers is ready only without them",
-        arguments: [false, true])
-    func slowClock(restarts: Bool) {
-        simulate(Layout()) { cluster in
-            cluster[1].allowedErrors.append((["clock"], .max))
-            if restarts { cluster.stop(cluster[1]) }
-            cluster[1].machine.wallOffsetMilliseconds -= 3_600_000
-            if restarts { cluster.start(cluster[1]) }
-            // For a minute the node still follows the time that its peers have confirmed.
-            cluster.pass(milliseconds: 70_000)
-            cluster.ask(cluster[2], "SET late 1")
-            cluster.expect(forMilliseconds: 10_000, "the wrong nodes are ready") {
-                (1...3).filter(cluster.isReady) == [2, 3]
-            }
-            cluster.expect("EXISTS late", at: 1, gives: "0")
-            let advice = cluster.findings(at: [1, 2, 3]).map(\.nextStep)
-            cluster.expect(!advice.contains { $0.hasPrefix("wait") }, "the advice is \(advice)")
-            for id in [2, 3] { cluster.stop(cluster[id]) }
-            cluster.wait(milliseconds: 5000) { cluster.isReady(1) ? nil : "the last node is not ready" }
-            for id in [2, 3] { cluster.start(cluster[id]) }
-            cluster.wait { cluster.isReady(1) ? "node 1 does not make way" : nil }
-            cluster[1].machine.wallOffsetMilliseconds += 3_600_000
-            cluster.awaitReady(cluster.nodes)
-            cluster.awaitEqualData()
-        }
-    }
-
     @Test("While the disks stall in turn, a node whose disk works is ready, and Sentinel clients are sent to it")
     func disksStallInTurn() {
         simulate(Layout(fsync: "everysec", options: ["sentinel-port=26379"])) { cluster in

@@ -109,11 +109,11 @@ extension SimulatedCluster {
         simulate(Layout(regions: [2], copies: copies, hasKeyspace: true)) { cluster in
             cluster.makeOwner(1)
             cluster.ask(cluster[2], "SET s:lock a EX 30")
-            let deadline = cluster.ask(cluster[2], "PEXPIRETIME s:lock")
+            let end = cluster.nowMilliseconds + 30_000
             cluster[1].machine.wallOffsetMilliseconds += 45_000
             cluster.isolate(cluster[1]) { cluster.pass(milliseconds: 3000) }
             cluster.ask(cluster[2], "SET s:k v")
-            cluster.expect(cluster.ask(cluster[2], "PEXPIRETIME s:lock") == deadline, "the deadline has moved")
+            cluster.expectTTL(of: "s:lock", milliseconds: end - cluster.nowMilliseconds, at: cluster[2])
         }
     }
 

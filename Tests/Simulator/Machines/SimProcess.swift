@@ -173,6 +173,8 @@ public final class SimProcess: SystemCalls {
 
     // MARK: Time, threads and signals
 
+    public var clusterLead: ClockLead?
+
     public var wallNanoseconds: Int64 {
         machine.slewed(scheduler.readClock()) + (Self.unixStartMilliseconds + machine.wallOffsetMilliseconds)
             * 1_000_000

@@ -109,7 +109,7 @@ public final class ToyApplication: VotingApplication {
             process.routes[keyspace] = route
             for call in process.calls where call.request.keyspace == keyspace { send(call.request, from: machine) }
         case .received(let bytes, let end): receive(ToyRequest(bytes), from: end.node, process)
-        case .linkClosed, .clocks, .notice, .warning: break
+        case .linkClosed, .notice, .warning: break
         }
     }
 

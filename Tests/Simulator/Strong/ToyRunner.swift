@@ -109,7 +109,7 @@ final class ToyRunner {
                 state.versions[Int(fields[0])] = fields[2]
             }
             report(.loaded)
-        case .finishLoading, .noteVoters, .noteFullVoter: break
+        case .finishLoading, .noteFullVoter: break
         case .apply(let payloads, let index):
             if ballot != nil { world.fail("node \(machine.node) applies entries while it serves") }
             for payload in payloads where !state.apply(payload) {
@@ -117,7 +117,7 @@ final class ToyRunner {
             }
             report(.applied(through: index))
         case .allowReads: allowsReads = true
-        case .serve(let ballot):
+        case .serve(let ballot, _):
             self.ballot = ballot
             isPaused = false
             allowsReads = true

@@ -101,6 +101,7 @@ extension ByteBuffer {
             append(littleEndian: promise.voter.rawValue)
             append(promise.last)
             append(promise.configuration)
+            if let age = promise.ageMilliseconds { append(varint: Int(age)) }
         case .fetch(let ballot, let previous, let commit), .repair(let ballot, let previous, let commit):
             append(ballot)
             append(previous)
@@ -111,9 +112,10 @@ extension ByteBuffer {
             append(items: items)
         case .refuse(let promised):
             append(promised)
-        case .handOver(let last, let successor):
+        case .handOver(let last, let successor, let age):
             append(last)
             append(littleEndian: successor.rawValue)
+            if let age { append(varint: Int(age)) }
         case .accept(let accept): append(accept)
         case .accepted(let answer): append(answer)
         case .snapshotOffer(let ballot, let mark):
@@ -198,17 +200,21 @@ extension ByteBuffer {
 }
 
 extension ByteReader {
+    private mutating func age() -> Int64? { isAtEnd ? nil : Int64(boundedNumber()) }
+
     fileprivate mutating func votingMessage(_ kind: Kind) -> VotingMessage {
         switch kind {
         case .probe, .ping, .pong, .addressed: .probe
         case .probeReply: .probeReply(voterID(), promised: ballot())
         case .prepare: .prepare(ballot())
         case .promise:
-            .promise(ballot(), LogPromise(voter: voterID(), last: position(), configuration: configuration()))
+            .promise(
+                ballot(),
+                LogPromise(voter: voterID(), last: position(), configuration: configuration(), ageMilliseconds: age()))
         case .fetch: .fetch(ballot(), previous: position(), commit: boundedNumber())
         case .entries: .entries(ballot(), previous: position(), list { $0.logItem() })
         case .refuse: .refuse(promised: ballot())
-        case .handOver: .handOver(last: position(), successor: voterID())
+        case .handOver: .handOver(last: position(), successor: voterID(), ageMilliseconds: age())
         case .survey: .survey
         case .logEnd: .logEnd(promised: ballot(), last: position())
         case .repair: .repair(ballot(), previous: position(), matched: boundedNumber())

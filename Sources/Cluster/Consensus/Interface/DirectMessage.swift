@@ -3,6 +3,7 @@
 public enum DirectMessage: Equatable, Sendable {
     /// `sentMilliseconds` is the sender's clock, and comes back in the pong.
     case ping(sentMilliseconds: Int64)
+    /// Only an owner of 0.12 uses the wall clock in the answer.
     case pong(sentMilliseconds: Int64, unixMilliseconds: Int64)
     /// A request or a reply, opaque to the protocol.
     case addressed([UInt8])
@@ -24,8 +25,8 @@ public enum VotingMessage: Equatable, Sendable {
     /// Rejects a message because its ballot was below `promised`, the ballot that the rejecting node has promised.
     case refuse(promised: Ballot)
     /// The owner has given up its ballot. `last` is its last entry, which is committed, and `successor` may take the
-    /// next ballot without an election.
-    case handOver(last: LogPosition, successor: VoterID)
+    /// next ballot without an election. The age is as in `LogPromise`.
+    case handOver(last: LogPosition, successor: VoterID, ageMilliseconds: Int64? = nil)
 
     // Repairing a log while there is no owner.
     /// Asks for `logEnd`. An owner does not answer, but resumes its heartbeats if it is idle.
@@ -66,6 +67,8 @@ public struct LogPromise: Equatable, Sendable {
     public var voter: VoterID
     public var last: LogPosition
     public var configuration: Configuration
+    /// See `VoterLog.reportedAgeMilliseconds`. It ends the message, and only from format level 4 on.
+    public var ageMilliseconds: Int64?
 }
 
 /// The owner's phase 2 message, which sends log entries to a follower. Without entries it is a heartbeat.

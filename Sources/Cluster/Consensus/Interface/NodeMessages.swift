@@ -91,8 +91,6 @@ public enum ConsensusEvent: Sendable {
     case runner(KeyspaceID, RunnerOrder)
     case prepared(KeyspaceID, Applicant)
     case recovered(KeyspaceID, RecoveryOutcome)
-    /// For each reachable node, the bounds of its wall clock minus this node's monotonic clock, in milliseconds.
-    case clocks([ClosedRange<Int64>])
     /// `failure` is a whole error reply without the dash, or nil after the change has taken effect.
     case changed(ticket: UInt64, failure: String?)
     case received([UInt8], from: LinkEnd)

@@ -2,6 +2,7 @@
 ///
 /// The runner touches no file and knows no log position of its own entries. The protocol decides when it reloads,
 /// serves and takes a snapshot.
+import A2Base
 
 /// One end of a link. `link` differs for each connection, and is 0 for this node itself.
 public struct LinkEnd: Hashable, Sendable {
@@ -63,14 +64,12 @@ public enum RunnerOrder: Sendable {
     case apply([[UInt8]], through: Int)
     /// The state is now a committed one, and may serve LOCAL and NEAREST reads until the next `reset`.
     case allowReads
-    /// The nodes of the current voters, sent before `serve`. The runner needs them because the log's time steps only by
-    /// the clocks of a majority of the voters.
-    case noteVoters([UInt8])
     /// Refuse the writes that add data, because they cannot commit without this voter, whose memory is full. Nil and
     /// `reset` end that.
     case noteFullVoter(UInt8?)
-    /// All entries have been applied: run requests, and propose the results under this ballot.
-    case serve(Ballot)
+    /// All entries have been applied: run requests, and propose the results under this ballot. `lastEntry` is
+    /// `VoterLog.lastEntryArrival`.
+    case serve(Ballot, lastEntry: RawTime?)
     /// Run no more requests, drop blocked commands and watches, and answer `stopped` after the last proposal.
     case stop
     /// With true, queue requests instead of running them, because too many entries are uncommitted. With false, resume.

@@ -23,6 +23,9 @@ final class VoterLog {
     /// The log's last position before damage cut it short; nil if the log is whole. This voter may have acknowledged
     /// entries up to there, so it takes no part in elections until its last position is at least as high again.
     private(set) var lostEnd: LogPosition?
+    /// A time at which the last entry with a payload had been made. Nil until this process has heard an owner or has
+    /// learned that age, because an entry from a disk can be of any age.
+    private(set) var lastEntryArrival: RawTime?
 
     private var changes: [LogChange] = []
     /// The state after each write that has been requested and not yet synced.
@@ -133,8 +136,20 @@ final class VoterLog {
         if index <= configurationIndex { probe("an uncommitted configuration is replaced") }
         if replaces { limitDurable(to: index - 1) }
         outline.put(item, at: index)
+        if item.payload != nil, lastEntryArrival != nil { lastEntryArrival = context.raw }
         changes.append(.entry(item, index: index))
         if case .configuration = item.content { readConfiguration() } else if replaces { readConfiguration() }
+    }
+
+    /// Records that the last entry with a payload was at least this old at `time`. Nil says nothing.
+    func noteLastEntry(ageMilliseconds: Int64?, at time: RawTime) {
+        guard let arrival = ageMilliseconds.map({ time + -$0 }) else { return }
+        lastEntryArrival = min(lastEntryArrival ?? arrival, arrival)
+    }
+
+    /// The age of the last entry with a payload, for the next owner; nil if it is unknown or may not be sent.
+    var reportedAgeMilliseconds: Int64? {
+        context.reportsEntryAge ? lastEntryArrival.map { max(context.raw - $0, 0) } : nil
     }
 
     /// Raises the commit index. A lower index changes nothing, because a new owner may know of fewer commits than its
@@ -159,6 +174,7 @@ final class VoterLog {
         invariant(mark.first.ballot <= promised, "a snapshot has a ballot above the promise")
         limitDurable(to: commit)
         outline = LogOutline(after: mark)
+        if lastEntryArrival != nil { lastEntryArrival = context.raw }
         commit = mark.first.index
         writtenCommit = mark.first.index
         changes.append(.snapshot(mark, keepsLog: false))

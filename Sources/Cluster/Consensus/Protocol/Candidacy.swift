@@ -8,6 +8,7 @@ final class Candidacy {
     private struct Source {
         let node: UInt8
         let promise: LogPromise
+        let arrival: RawTime
     }
 
     let ballot: Ballot
@@ -50,7 +51,7 @@ final class Candidacy {
         guard best == nil, node == context.node || !promises.isEmpty,
             !promises.contains(where: { $0.promise.voter == promise.voter })
         else { return }
-        promises.append(Source(node: node, promise: promise))
+        promises.append(Source(node: node, promise: promise, arrival: context.raw))
         for voter in promise.configuration.voters where voter.node != context.node && !invited.contains(voter.node) {
             invited.append(voter.node)
             log.send(.prepare(ballot), to: voter.node)
@@ -83,6 +84,13 @@ final class Candidacy {
             return voters.isTakeoverQuorum(needsMajority: !faults.contains(.takeoverWithoutMajority)) { voter in
                 promises.contains { $0.promise.voter == voter.id && isNoBetter($0, than: source) }
             }
+        }
+    }
+
+    /// Call after winning. The candidate may have restarted, or have fetched the last entry only now.
+    func adoptAgeOfLastEntry() {
+        for source in promises where source.promise.last == log.last {
+            log.noteLastEntry(ageMilliseconds: source.promise.ageMilliseconds, at: source.arrival)
         }
     }
 

@@ -39,9 +39,6 @@ public final class ConsensusNode {
     private var progressMilliseconds: [UInt8: Int64] = [:]
 
     private static let roundTripMillisecondsMax: Int64 = 1250
-    /// Clocks that are right may differ by this much. A wall clock that moves further against the monotonic one was
-    /// set, or this machine was suspended.
-    public static let clockToleranceMilliseconds: Int64 = 100
 
     /// `isDurable` is false for a node whose disk is in memory.
     public init(
@@ -85,12 +82,17 @@ public final class ConsensusNode {
 
     /// Starts a turn at the given time. `nowMilliseconds` is monotonic and not negative.
     public func begin(nowMilliseconds: Int64, unixMilliseconds: Int64 = 0) {
-        let step = unixMilliseconds - self.unixMilliseconds - (nowMilliseconds - context.now)
-        // A suspension stops the monotonic clock, and so falsifies the readings of the other clocks. After a step in
-        // either direction, the others may have been set too.
-        if unixMilliseconds > 0, abs(step) > Self.clockToleranceMilliseconds { pingDueMilliseconds = .min }
         context.now = nowMilliseconds
         self.unixMilliseconds = max(unixMilliseconds, 0)
+    }
+
+    /// Sets the time by which entries are aged. Call after reading the input, or an entry would look older than it is.
+    public func noteArrival(at time: RawTime) { context.raw = time }
+
+    /// Whether promises and hand-overs have the age of the last entry, which a node of 0.12 cannot read.
+    public var reportsEntryAge: Bool {
+        get { context.reportsEntryAge }
+        set { context.reportsEntryAge = newValue }
     }
 
     /// Sets the election timeout. An owner without a quorum steps down after five such timeouts. Call within a turn.
@@ -110,8 +112,7 @@ public final class ConsensusNode {
         }
         if now >= pingDueMilliseconds {
             pingDueMilliseconds = now + context.settings.reportMilliseconds
-            context.ping()
-            context.announceClocks()
+            for node in context.linkedNodes { context.send(.ping(sentMilliseconds: now), to: node) }
         }
         let isTick = now >= tickDueMilliseconds
         if isTick { tick() }
@@ -384,18 +385,8 @@ public final class ConsensusNode {
         case .voting(let keyspace, let message): participant(keyspace)?.receive(message, from: node)
         case .addressed(let bytes): context.output.events.append(.received(bytes, from: link.end))
         case .ping(let sent): context.send(.pong(sentMilliseconds: sent, unixMilliseconds: unixMilliseconds), to: node)
-        case .pong(let sent, let unix):
-            // A slow answer gives a wide range. An earlier range within it is kept, because it says more.
-            let clock = unix - context.now...unix - min(sent, context.now)
-            if link.clockMilliseconds.map(clock.contains) != true {
-                context.links[Int(node)]?.clockMilliseconds = clock
-            }
+        case .pong(let sent, _):
             context.links[Int(node)]?.confirmedMilliseconds = min(sent, context.now)
-            let hasJumped = link.clockMilliseconds.map {
-                clock.lowerBound - $0.upperBound > Self.clockToleranceMilliseconds
-            }
-            if hasJumped == true { context.clockJumpMilliseconds = min(sent, context.now) }
-            if hasJumped != false { context.announceClocks() }
             // A pause of either process must not count as distance: the estimate falls at once, and rises slowly.
             let sample = min(max(context.now - sent, 0), Self.roundTripMillisecondsMax)
             let estimate = link.roundTripMilliseconds.map { min(sample, $0 + (sample - $0 + 7) / 8) }

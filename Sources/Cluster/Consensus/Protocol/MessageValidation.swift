@@ -11,7 +11,7 @@ extension VotingMessage {
     var defect: String? {
         switch self {
         case .probe, .application, .change, .changeRefused, .survey, .entryRequest: nil
-        case .handOver(let last, _): last.ballot.defect(ofLogAt: last)
+        case .handOver(let last, _, _): last.ballot.defect(ofLogAt: last)
         case .probeReply(_, let promised): promised == .zero ? nil : promised.defect
         case .prepare(let ballot), .refuse(let ballot), .snapshotRequest(let ballot, _, _):
             ballot.defect

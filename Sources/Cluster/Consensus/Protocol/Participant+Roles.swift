@@ -29,31 +29,26 @@ extension Participant {
     }
 
     func stand(above ballot: Ballot) {
-        claim(Ballot(counter: max(ballot, log.promised).number + 1, voter: log.id))
+        promise(Ballot(counter: max(ballot, log.promised).number + 1, voter: log.id))
         role = .candidate(Candidacy(log))
     }
 
     /// Takes the next ballot as the successor of the owner whose log ends at `last`. Does nothing if this node has
     /// promised a higher ballot: then an election has begun, or this node has already used the successor's ballot.
-    func succeed(after last: LogPosition) {
+    func succeed(after last: LogPosition, ageMilliseconds: Int64?) {
         guard log.promised == last.ballot, log.last == last, last.ballot.voter != log.id, log.isVoter else { return }
         log.commit(through: last.index)
         let isDistant = context.faults.contains(.succeedsUnderDistantBallot)
-        claim(isDistant ? Ballot(counter: last.ballot.number + 9, voter: log.id) : last.ballot.passed(to: log.id))
+        log.noteLastEntry(ageMilliseconds: ageMilliseconds, at: context.raw)
+        promise(isDistant ? Ballot(counter: last.ballot.number + 9, voter: log.id) : last.ballot.passed(to: log.id))
         role = .successor
-    }
-
-    private func claim(_ ballot: Ballot) {
-        promise(ballot)
-        // The answers precede the votes, so the new owner learns of a suspension of its machine before it serves.
-        context.ping()
     }
 
     /// Passes the ownership to `successor` without waiting for the disk, which may hang. No process resumes a ballot
     /// after a restart, so this node's ballot is given up for good.
     private func handOver(to successor: Voter) {
         probe("an owner has handed over")
-        log.send(.handOver(last: log.last, successor: successor.id), to: successor.node)
+        sendHandOver(to: successor)
         if context.faults.contains(.keepsBallotAfterHandOver) { return }
         handOverCount += 1
         context.notice(log.keyspace, "this node has handed over to node \(successor.node)")
@@ -61,7 +56,14 @@ extension Participant {
         role = .predecessor(of: successor)
     }
 
+    private func sendHandOver(to successor: Voter) {
+        log.send(
+            .handOver(last: log.last, successor: successor.id, ageMilliseconds: log.reportedAgeMilliseconds),
+            to: successor.node)
+    }
+
     private func becomeOwner() {
+        candidacy?.adoptAgeOfLastEntry()
         // No other node's snapshot may replace the log of an owner.
         if draft.isReceiving { draft.abandon() }
         for item in candidacy?.olderSlots ?? [] { log.append(item) }
@@ -119,6 +121,7 @@ extension Participant {
             if owner == nil { probe("a batch arrives after its ballot is lost") }
             guard owner != nil || context.faults.contains(.appendsLateBatch) else { return feed.requireReload() }
             log.append(LogItem(ballot: log.promised, .payload(proposal.payload)))
+            log.noteLastEntry(ageMilliseconds: 0, at: context.raw)
             feed.noteProposed(log.last)
         }
         owner?.ownership.hold(proposal, through: feed.position.index)
@@ -162,8 +165,7 @@ extension Participant {
         switch role {
         case .follower: continueRepair { $0.tick(asksForVoters: recovery != nil) }
         case .successor: break
-        case .predecessor(let successor):
-            log.send(.handOver(last: log.last, successor: successor.id), to: successor.node)
+        case .predecessor(let successor): sendHandOver(to: successor)
         case .probing: sendProbes()
         case .candidate(let candidacy):
             // Each attempt makes all voters sync, so on slow disks a fixed timeout would fail again and again.
@@ -307,7 +309,7 @@ extension Participant {
         if tenure.handOver.isActive {
             feed.stop()
             if feed.canServe(ballot), let successor = tenure.handOver.readySuccessor { return handOver(to: successor) }
-        } else if tenure.ownership.isEstablished, feed.canServe(ballot), !context.awaitsClocks {
+        } else if tenure.ownership.isEstablished, feed.canServe(ballot) {
             tenure.serviceCount += 1
             feed.serve(ballot)
         }
@@ -318,7 +320,6 @@ extension Participant {
         guard context.now >= tenure.reportDueMilliseconds || tenure.reported.map({ $0 != state }) ?? true else {
             return
         }
-        if feed.isServing { feed.updateVoters() }
         tenure.reported = state
         tenure.reportDueMilliseconds = tenure.isIdle ? .max : context.now + context.settings.reportMilliseconds
         let report = tenure.report(isServing: feed.isServing)

@@ -166,7 +166,8 @@ final class Participant {
             candidacy?.take(items, after: previous, from: node)
             continueRepair { $0.take(LogFragment(previous: previous, items: items), from: node) }
         case .refuse(let promised): if promised > log.promised { promise(promised) }
-        case .handOver(let last, let successor): if successor == log.id { succeed(after: last) }
+        case .handOver(let last, let successor, let age):
+            if successor == log.id { succeed(after: last, ageMilliseconds: age) }
         case .survey:
             tenure?.noteActivity()
             if tenure == nil, log.last.index > 0 { log.send(.logEnd(promised: log.promised, last: log.last), to: node) }
@@ -290,6 +291,12 @@ final class Participant {
             return sendAccepted(fits: false, end: end, round: accept.round, to: node)
         }
         log.merge(accept.items, after: accept.previous.index)
+        // A serving owner has recorded the time lately, unless it is of 0.12.
+        if context.reportsEntryAge && view.current?.report.service != nil
+            || accept.items.contains(where: { $0.payload != nil })
+        {
+            log.noteLastEntry(ageMilliseconds: 0, at: context.raw)
+        }
         let end = accept.previous.index + accept.items.count
         // Entries after `end` may be an earlier owner's.
         log.commit(through: min(accept.commit, context.faults.contains(.commitsUnmatched) ? log.last.index : end))
@@ -316,7 +323,9 @@ final class Participant {
         {
             promiseRecipient = nil
             invariant(log.durablePromise == log.promised, "a promise is sent before it is durable")
-            let promise = LogPromise(voter: log.id, last: log.last, configuration: log.configuration)
+            let promise = LogPromise(
+                voter: log.id, last: log.last, configuration: log.configuration,
+                ageMilliseconds: log.reportedAgeMilliseconds)
             log.send(.promise(log.promised, promise), to: node)
         }
         guard var owed = acknowledgement else { return }

@@ -19,8 +19,6 @@ final class ProtocolContext {
         var roundTripMilliseconds: Int64?
         /// When the latest answered ping was sent. All that the other node had sent before then has arrived.
         var confirmedMilliseconds = Int64.min
-        /// See `ConsensusEvent.clocks`.
-        var clockMilliseconds: ClosedRange<Int64>?
     }
 
     let node: UInt8
@@ -30,6 +28,8 @@ final class ProtocolContext {
     var random: SeededRandom
     /// Monotonic milliseconds.
     var now: Int64 = 0
+    var raw = RawTime(milliseconds: 0)
+    var reportsEntryAge = false
     /// When the disk last finished a write of any keyspace. Waiting behind the writes of other keyspaces does not count
     /// as a stall.
     var diskProgressMilliseconds: Int64 = 0
@@ -46,9 +46,6 @@ final class ProtocolContext {
     var memory = VoterMemory() { didSet { if oldValue.own >= .short { shortMilliseconds = now } } }
     /// When this node was last short of memory.
     private var shortMilliseconds: Int64?
-    private var pingedMilliseconds: Int64?
-    /// When the last ping was sent whose answer showed that a clock had jumped ahead.
-    var clockJumpMilliseconds: Int64?
 
     #if DEBUG
         var faults = ConsensusFaults.injected
@@ -101,23 +98,6 @@ final class ProtocolContext {
     /// Whether every message that the linked nodes sent before the given time has arrived.
     func hasHeardLinks(since milliseconds: Int64) -> Bool {
         linkedNodes.allSatisfy { (links[Int($0)]?.confirmedMilliseconds ?? .max) >= milliseconds }
-    }
-
-    /// Pings all linked nodes, unless this turn has done so. Their answers renew the readings of their clocks.
-    func ping() {
-        guard exchange(&pingedMilliseconds, with: now) != now else { return }
-        for node in linkedNodes { send(.ping(sentMilliseconds: now), to: node) }
-    }
-
-    /// Whether one clock has just jumped ahead, and others have yet to be read again. If they have jumped too, this
-    /// machine was suspended, and their old readings would outvote the true time.
-    var awaitsClocks: Bool {
-        guard let jump = clockJumpMilliseconds, now - jump < settings.electionMilliseconds else { return false }
-        return !hasHeardLinks(since: jump)
-    }
-
-    func announceClocks() {
-        output.events.append(.clocks(linkedNodes.filter(isReachable).compactMap { links[Int($0)]?.clockMilliseconds }))
     }
 
     func newVoterID() -> VoterID { VoterID(rawValue: max(random.next(), 1)) }

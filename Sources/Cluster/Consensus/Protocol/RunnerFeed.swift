@@ -39,8 +39,6 @@ final class RunnerFeed {
     /// The commit index when loading began.
     private var loadTarget = 0
     private var isPaused = false
-    /// The nodes in the last `noteVoters` order to the runner.
-    private var voterNodes: [UInt8] = []
     /// The node in the last `noteFullVoter` order.
     private var fullVoter: UInt8?
 
@@ -89,23 +87,11 @@ final class RunnerFeed {
         phase = .serving(ballot)
         isPaused = false
         allowsReads = true
-        // Refresh the clocks: the voters have just answered, but the last announcement may date from a silence before
-        // the election.
-        context.announceClocks()
-        updateVoters()
-        order(.serve(ballot))
+        order(.serve(ballot, lastEntry: log.lastEntryArrival))
     }
 
     func note(fullVoter node: UInt8?) {
         if isServing, exchange(&fullVoter, with: node) != node { order(.noteFullVoter(node)) }
-    }
-
-    /// Tells the runner the voters' nodes, if they have changed.
-    func updateVoters() {
-        let voters = log.configuration.current.voters
-        if voterNodes.elementsEqual(voters.lazy.map(\.node)) { return }
-        voterNodes = voters.map(\.node)
-        order(.noteVoters(voterNodes))
     }
 
     func canServe(_ ballot: Ballot) -> Bool {
@@ -210,7 +196,6 @@ final class RunnerFeed {
     private func reset() {
         needsReload = false
         allowsReads = false
-        voterNodes = []
         fullVoter = nil
         loadTarget = log.commit
         position = log.outline.snapshot?.first ?? .start

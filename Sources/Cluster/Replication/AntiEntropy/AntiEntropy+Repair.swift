@@ -146,7 +146,7 @@ extension AntiEntropy {
         let expiry = comparable(now.unixMilliseconds.nearFutureMinute)
         var ties: [CellTie] = []
         let outcome = replicator.executor.adoptKeyStates(
-            partition, reader.view(reader.remaining), limit: network.latestFollowed(now)
+            partition, reader.view(reader.remaining), limit: network.clock.latestFollowed(now)
         ) { place, own, theirs in
             guard let tie = CellTie(at: place, own: own, theirs: theirs, unixMilliseconds: expiry) else { return false }
             // Take the peer's cell only if the votes decided for it, and the key has not been written here since the

@@ -1,4 +1,4 @@
-/// Clock skew limits: how far ahead a peer's stamps may be, and whether the local clock can be trusted for stamps.
+/// Reads the peers' clocks, and limits how far ahead their stamps may be.
 ///
 /// A hybrid logical clock never goes back below a stamp that it has observed, and passes it on to its peers. So one
 /// limit applies to every stamp from a peer, in any message. Frames and states beyond it are checked where they are
@@ -9,23 +9,26 @@ import A2NodeState
 import A2PeerWire
 
 extension PeerNetwork {
-    func isTooFarAhead(_ stamp: Stamp, _ now: Moment) -> Bool {
-        clockGuard?.isTooFarAhead(stamp, now) ?? false
+    /// Passes the wall clock in the link's latest message to the cluster's clock.
+    func hearClock(showing time: UnixTime, on link: PeerLink, _ now: Moment) {
+        guard let peer = link.peer else { return }
+        let earliest = link.receiving.heartbeatDelay.earliestSentMilliseconds ?? link.openedMilliseconds
+        clock.hear(peer.node, showing: time, sentAfter: MonotonicTime(milliseconds: earliest), now)
     }
 
-    /// The latest stamp that a peer's state may contain and still be joined now. Later stamps are too far ahead of this
-    /// node's clock.
-    func latestFollowed(_ now: Moment) -> Stamp { clockGuard?.latestFollowed(now) ?? .distantFuture }
+    func isTooFarAhead(_ stamp: Stamp, _ now: Moment) -> Bool { stamp > clock.latestFollowed(now) }
 
     /// Sanitizes a message whose stamps reach up to `latest`. Fences and cuts beyond the limit are not trusted, nor is
     /// the progress reported with them: one of the two clocks is wrong, or the peer is faulty.
     func believed(_ message: LinkMessage, latest: Stamp, _ link: PeerLink, _ now: Moment) -> LinkMessage {
-        let limit = latestFollowed(now)
+        let limit = clock.latestFollowed(now)
         guard latest > limit else { return message }
         counters.framesAhead &+= 1
         complainOfStamps(latest, link, now)
         switch message {
-        case .heartbeat(let heartbeat): return .heartbeat(heartbeat.sign)
+        case .heartbeat(let heartbeat):
+            clock.noteFence(Stamp(tick: heartbeat.fenceTick, replica: replica), now)
+            return .heartbeat(heartbeat.sign)
         case .versions(let report):
             // Drop the report's fences but keep its version vectors: the missing writes are requested once the local
             // clock nears their stamps.
@@ -56,11 +59,11 @@ extension PeerNetwork {
 
 /// How long the heartbeats of one link have waited behind its data.
 ///
-/// A node that is a minute behind its peers would otherwise read the times in their old heartbeats as their current
-/// clocks, and reject writes because its own seems ahead. A peer's clock that is set back is told from a queue by the
-/// order of the times: only then does a heartbeat have an earlier time than the one before it.
+/// A peer's clock that is set back differs from a queue in the order of the times: only then does a heartbeat have an
+/// earlier time than the one before it.
 struct HeartbeatDelay {
     private var last: (sentUnixMilliseconds: Int64, heardMilliseconds: Int64)?
+    /// How much longer the last heartbeat took than the fastest one.
     private(set) var delayMilliseconds: Int64 = 0
     /// The earliest monotonic time at which the last heartbeat may have been sent; nil without `begin`.
     private(set) var earliestSentMilliseconds: Int64?
@@ -72,7 +75,7 @@ struct HeartbeatDelay {
 
     /// Records the first reading of the peer's clock, which was sent after the link opened at `openedMilliseconds`.
     mutating func begin(unixMilliseconds: Int64, openedMilliseconds: Int64, _ now: Moment) {
-        _ = note(unixMilliseconds: unixMilliseconds, now)
+        note(unixMilliseconds: unixMilliseconds, now)
         earliestSentMilliseconds = openedMilliseconds
     }
 
@@ -82,13 +85,13 @@ struct HeartbeatDelay {
         if let awaited {
             guard namedTick > awaited.fenceTick else { return }
             delayMilliseconds = min(delayMilliseconds, now.monotonicMilliseconds - awaited.milliseconds)
+            earliestSentMilliseconds = max(earliestSentMilliseconds ?? .min, awaited.milliseconds)
         }
         awaited = (max(ownTick, namedTick), now.monotonicMilliseconds)
     }
 
-    /// Records a heartbeat that was sent at the peer's `unixMilliseconds`. Returns how many milliseconds longer it took
-    /// than the fastest heartbeat.
-    mutating func note(unixMilliseconds: Int64, _ now: Moment) -> Int64 {
+    /// Records a heartbeat that was sent at the peer's `unixMilliseconds`.
+    mutating func note(unixMilliseconds: Int64, _ now: Moment) {
         let sent = min(max(unixMilliseconds, 0), 1 << 44)
         if let last, sent >= last.sentUnixMilliseconds {
             let passed = now.monotonicMilliseconds - last.heardMilliseconds
@@ -104,6 +107,5 @@ struct HeartbeatDelay {
             delayMilliseconds = 0
         }
         last = (sent, now.monotonicMilliseconds)
-        return delayMilliseconds
     }
 }

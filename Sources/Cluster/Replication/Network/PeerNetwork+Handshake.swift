@@ -353,11 +353,11 @@ extension PeerNetwork {
 
     /// A joiner must stamp its writes after the cluster's cuts, so it refuses cuts that are far ahead of its clock.
     private func reasonAgainstClock(of peer: PeerIdentity, horizon: Stamp, _ now: Moment) -> String? {
-        guard !hasEverMet, horizon > latestFollowed(now) else { return nil }
+        guard !hasEverMet, isTooFarAhead(horizon, now) else { return nil }
         let lead = (horizon.unixMilliseconds - now.unixMilliseconds) / 1000
         let reason =
             "the clock of \(peer.logName), or of its cluster, is \(lead) seconds ahead of this node's. "
-            + "The link is refused until the wrong clock is corrected (chronyc makestep, timedatectl set-ntp true)"
+            + "The link is refused until the wrong clock is corrected \(ClockRefusal.remedy)"
         logRefusal(reason, &complaints.refusedPeers, now)
         return reason
     }

@@ -174,12 +174,8 @@ extension PeerNetwork {
         guard let peer = link.peer else { return }
         link.isShutOut = heartbeat.isShutOut
         noteFence(tick: heartbeat.fenceTick, link)
-        // Cap the round trip: a longer one is due to a queue, which may be in either direction.
-        let trip = min(detector.roundTrip(with: peer.replica)?.milliseconds ?? 0, 2000)
-        let delay = link.receiving.heartbeatDelay.note(unixMilliseconds: heartbeat.unixMilliseconds, now)
-        clockGuard?.heard(
-            peer.replica, unixMilliseconds: heartbeat.unixMilliseconds,
-            roundTripMilliseconds: max(trip, 2 * delay), now)
+        link.receiving.heartbeatDelay.note(unixMilliseconds: heartbeat.unixMilliseconds, now)
+        hearClock(showing: UnixTime(milliseconds: heartbeat.unixMilliseconds), on: link, now)
         detector.heard(from: peer.replica, incarnation: heartbeat.detectorIncarnation, now)
         change(peer.replica) { $0.memoryLimitBytes = heartbeat.memoryLimitBytes }
         for report in heartbeat.reports {

@@ -121,10 +121,8 @@ extension PeerNetwork {
         notify(.membersDeparted(Set(departed).sorted().filter { noteDeparture($0, now) }))
     }
 
-    /// If every incarnation of the replica has departed, logs that, closes its links and returns true. Its clock sample
-    /// is forgotten in any case.
+    /// If every incarnation of the replica has departed, logs that, closes its links and returns true.
     private func noteDeparture(_ replica: Replica, _ now: Moment) -> Bool {
-        clockGuard?.forget(replica)
         guard let entry = members.current(replica), entry.status.isGone else { return false }
         let next = members.present.first { $0.node == entry.node && entry.status == .left }
         log(.notice, "\(entry.label) \(next.map { "continues as replica \($0.replica)" } ?? entry.status.phrase)")

@@ -75,8 +75,7 @@ public final class PeerNetwork {
 
     var detector: FailureDetector
     var health = HealthWatch()
-    /// Created at startup, when the clocks are known.
-    var clockGuard: ClockGuard?
+    var clock: ClusterClock
     var complaints = Complaints()
     /// The counters of the report, for all protocols. `ClusterReporter` adds the rest.
     var counters = ClusterReport()
@@ -97,6 +96,7 @@ public final class PeerNetwork {
         spares = OwnedSpares(recovered.cluster)
         format = AdoptedFormat(recovered.formatLevel)
         runs = RunState(recovered)
+        clock = ClusterClock(limitMilliseconds: settings.timing.clockLeadMilliseconds)
         incarnation = recovered.incarnation ?? settings.incarnation
         detector = FailureDetector(
             own: node.replica, timing: settings.timing.detector, random: SeededRandom(seed: random.next()))
@@ -114,7 +114,6 @@ public final class PeerNetwork {
 
     func start(_ now: Moment) {
         setClock(now)
-        clockGuard = ClockGuard(now, limitMilliseconds: settings.timing.clockLeadMilliseconds)
         for address in settings.seeds { addTarget(address) }
     }
 
@@ -148,7 +147,6 @@ public final class PeerNetwork {
 
     /// Sets the replicator's answers to questions about the data. Call once, before `start`.
     func attach(_ queries: DataQueries) {
-        precondition(clockGuard == nil, "the data is attached before the network starts")
         data = queries
     }
 

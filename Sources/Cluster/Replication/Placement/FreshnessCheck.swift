@@ -248,7 +248,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         let applied = replicator.executor.versions(lead.partition)
         return lead.versions.stamps.allSatisfy { stamp in
             stamp <= applied[stamp.replica] || network.members.isForcedOut(stamp.replica)
-                || network.clockGuard?.isTooFarAhead(stamp, now) == true
+                || network.isTooFarAhead(stamp, now)
         }
     }
 }

@@ -34,7 +34,6 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     private var isReviewDeferred = false
     private var nextRelayMilliseconds = Int64.min
     private var isViewOutdated = false
-    private var hasSlowClock = false
     /// For the simulator: the holders of each partition, which replace those of the plan.
     var forcedPlan: [[UInt8]]? { didSet { adoptPlan() } }
 
@@ -132,7 +131,6 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     private func review(_ now: Moment) {
         nextReviewMilliseconds = now.monotonicMilliseconds + Self.reviewMilliseconds
-        hasSlowClock = network.clockGuard?.isSlow(now) == true
         if updateFlags() {
             isViewOutdated = true
             exchange.announce(asks: false)
@@ -149,8 +147,6 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         let former = holdings.own
         holdings.own.takesWrites = replicator.executor.takesWrites
         holdings.own.isBehind = network.counters.freshness != .current
-        holdings.own.hasSlowClock = hasSlowClock
-        holdings.logged.hasSlowClock = hasSlowClock
         holdings.logged.takesWrites = holdings.own.takesWrites
         holdings.logged.isBehind = holdings.own.isBehind
         return holdings.own != former

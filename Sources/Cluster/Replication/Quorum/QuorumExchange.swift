@@ -112,18 +112,6 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
     /// The consistency `reachable` waits only for members that are alive, because only those can be a home.
     private func isAlive(_ member: Replica) -> Bool { network.detector.condition(of: member) == .alive }
 
-    /// Whether the member's clock is behind this node's by more than the limit. Such a member is alive, but holds this
-    /// node's frames until its clock has reached their stamps.
-    private func hasClockFarBehind(_ member: Replica) -> Bool {
-        guard let link = network.downstream(from: member), let heardLead = link.receiving.clockLeadMilliseconds else {
-            return false
-        }
-        // A heartbeat that has waited in a queue shows an old time, not a slow clock.
-        let lead = heardLead + link.receiving.heartbeatDelay.delayMilliseconds
-        let ownLead = network.now.unixMilliseconds - network.now.monotonicMilliseconds
-        return ownLead - lead > settings.timing.clockLeadMilliseconds
-    }
-
     /// Whether the member may still answer: it is this node, has a link to it, or is alive. A command that needs an
     /// unreachable member fails at once, instead of at its timeout.
     private func isReachable(_ member: Replica) -> Bool {
@@ -210,9 +198,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
                     isSynchronous ? .durable : .applied, node: holder, upTo: position, in: partition)
         }
         if purpose == .reachable {
-            return polls.holders(of: partition).allSatisfy {
-                hasWrite($0.node) || !isAlive($0.replica) || hasClockFarBehind($0.replica)
-            }
+            return polls.holders(of: partition).allSatisfy { hasWrite($0.node) || !isAlive($0.replica) }
         }
         let electorate = polls.electorate(of: partition)
         return Set(electorate.voters.map(\.node)).count(where: hasWrite) >= electorate.majority

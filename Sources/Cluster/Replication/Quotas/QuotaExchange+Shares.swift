@@ -241,10 +241,6 @@ extension QuotaExchange {
     }
 
     private func extendLease(_ now: Moment) {
-        if let offset = network.clockGuard?.peerOffsetMilliseconds {
-            node.quotas.notePeerClocks(
-                offsetMilliseconds: min(offset, 1 << 44) + now.monotonicMilliseconds - now.rawMilliseconds)
-        }
         let length = settings.timing.quotaIsolationMilliseconds
         let had = hasLease(now)
         let own = now.advanced(byMilliseconds: length)

@@ -157,7 +157,7 @@ struct Acknowledger {
             link.sending.unechoed.removeFirst(place + 1)
         }
         if acknowledgement.echoedUnixMilliseconds > 0 {
-            let trip = max(now.unixMilliseconds - acknowledgement.echoedUnixMilliseconds, 0)
+            let trip = max(now.machine.milliseconds - acknowledgement.echoedUnixMilliseconds, 0)
             network.detector.measured(roundTripMilliseconds: trip, with: peer.replica)
             network.change(peer.replica) { $0.roundTripMilliseconds = trip }
         }

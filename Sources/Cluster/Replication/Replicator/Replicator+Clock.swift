@@ -1,116 +1,79 @@
-/// Whether this node's own clock can be trusted with stamps. While it leads the peers' clocks, writes are rejected.
+/// Acts on the verdict of `ClusterClock`: limits the clock lease, and rejects writes while stamps cannot be trusted.
 import A2Backlog
 import A2Base
 import A2Execution
 import A2Membership
 import A2NodeState
+import A2PeerWire
 import Synchronization
 
 extension Replicator {
-    func startClockGuard(_ now: Moment) {
-        network.clockGuard?.confirm(stability.cut)
-        clock.latestMomentMilliseconds = executor.latestMomentMilliseconds()
+    func resumeClock(_ now: Moment) {
+        clock.latestStamp = UnixTime(milliseconds: executor.latestMomentMilliseconds())
+        network.clock.resume(lease: clock.latestStamp, cut: stability.cut, now)
         let lead = stability.cut.unixMilliseconds - now.unixMilliseconds
-        guard lead > settings.timing.clockLeadMilliseconds else { return }
+        guard lead > network.clock.limitMilliseconds else { return }
         log(
             .warning,
             "the cluster's timestamps are \(lead / 1000) seconds ahead of this node's clock. Check the clock; if "
                 + "it is correct, see Clocks in a2-replication(7)")
     }
 
-    /// Closes the write gate while the local clock is too far ahead of the peers', and reopens it afterwards.
     func checkClock(_ now: Moment) {
-        let isGuarding = isCounting && !recovery.isAsking && network.membership.isStaying
-        defer {
-            let offsetMax =
-                isGuarding && node[gate: .barred] == nil ? network.clockGuard?.trustedOffsetMillisecondsMax : nil
-            node.backlog.log?.trustedOffsetMillisecondsMax.store(offsetMax ?? .max, ordering: .relaxed)
-        }
-        guard isGuarding else { return }
-        // Writes made before a clock jump was detected have advanced partition clocks, and peers would hold their
-        // stamps. A lead of up to twice the limit is innocent: it can come from observing a peer that leads this node,
-        // which leads the others.
-        let followedMax = now.unixMilliseconds + 2 * settings.timing.clockLeadMilliseconds
-        if clock.isRefused { clock.latestMomentMilliseconds = executor.latestMomentMilliseconds() }
-        let lease =
-            clock.isRefused || clock.latestMomentMilliseconds > followedMax ? clock.latestMomentMilliseconds : nil
-        guard let verdict = network.clockGuard?.verdict(leaseUnixMilliseconds: lease, now) else { return }
-        switch verdict {
-        case .trusted: trustClockAgain(now)
-        case .behind(let text):
-            if clock.isRefused { trustClockAgain(now) }
-            complainAboutClock(text)
-        case .refuseWrites(let text):
-            complainAboutClock(text)
-            guard node[gate: .barred] == nil else { return }
-            clock.refuse()
-            // Set each time, because the reason and the remedy change once the clock has been corrected.
-            node[gate: .clock] = WriteGate("MISCONF \(text)")
-            node.backlog.log?.isClockRefused.store(true, ordering: .releasing)
+        network.clock.judge(among: network.members.present.map(\.node).filter { $0 != nodeID }, now)
+        // A barred node has to raise its fence whatever its clock says, or it could not leave.
+        guard network.membership.isStaying, node[gate: .barred] == nil else { return trustClock(upTo: nil, now) }
+        let lead = network.clock.lead
+        if let refusal = network.clock.refusal(latestStamp: clock.latestStamp, now) {
+            if let lead { limitLease(to: lead) }
+            clock.trust = .refused
+            // Set each time, because the figures in the text change.
+            node[gate: .clock] = WriteGate("MISCONF \(refusal.text)")
+            node.backlog.log?.isLeaseWithheld.store(true, ordering: .releasing)
+            if !exchange(&clock.hasComplained, with: true) { log(.error, refusal.text) }
+        } else if lead != nil || network.formation.isMember && !recovery.isAsking {
+            trustClock(upTo: lead, now)
+            let isWrong = if case .wrong = network.clock.verdict { true } else { false }
+            guard !exchange(&clock.hasComplained, with: isWrong), isWrong else { return }
+            log(.error, ClockRefusal.notYetCorrected(-network.clock.errorMilliseconds(now)).text)
         }
     }
 
-    /// Stops refusing the clock, because another reason bars writes. A barred node has to raise its fence again, or it
-    /// could not leave.
-    func stopRefusingClock() {
-        clock.yieldGate()
-        node.backlog.log?.isClockRefused.store(false, ordering: .releasing)
-        node[gate: .clock] = nil
+    private func limitLease(to lead: ClockLead?) {
+        let limit = lead.map { $0 + network.clock.limitMilliseconds }
+        node.backlog.log?.trustedLeadMillisecondsMax.store(limit?.milliseconds ?? .max, ordering: .relaxed)
     }
 
-    private func trustClockAgain(_ now: Moment) {
-        guard clock.trustAgain() else { return }
-        // Renew the clock lease: if the peers have confirmed a jump of the clock, the lease has not followed it yet.
-        node.backlog.log?.isClockRefused.store(false, ordering: .releasing)
-        node.backlog.log?.reserve(unixMilliseconds: now.unixMilliseconds)
+    private func trustClock(upTo lead: ClockLead?, _ now: Moment) {
+        limitLease(to: lead)
+        let former = exchange(&clock.trust, with: .trusted)
+        if former == .trusted { return }
+        node.backlog.log?.isLeaseWithheld.store(false, ordering: .releasing)
+        node.backlog.log?.renewLease(atMilliseconds: now.unixMilliseconds)
         node[gate: .clock] = nil
-        log(.notice, "the clock is no longer ahead: this node accepts writes")
+        if former == .refused { log(.notice, "the clock no longer makes this node reject writes") }
     }
 
-    private func complainAboutClock(_ text: String) {
-        // Log only the first time, because the seconds in the text keep changing.
-        if clock.suspect() { log(.error, text) }
-    }
+    /// Whether this node may promise to write nothing before its present time. That cannot be withdrawn, and no peer
+    /// needs it before it is heard.
+    var mayRaiseFence: Bool { clock.trust == .trusted && !network.clock.awaitsPeers }
 }
 
-/// Whether this node's clock is trusted for stamps.
 struct ClockWatch {
-    private enum Trust {
+    enum Trust {
+        /// The node starts, and has not heard a peer. Another gate rejects its writes.
+        case unchecked
         case trusted
-        /// A problem has been logged, but the clock has not closed the write gate.
-        case suspected
         case refused
     }
 
-    private var trust = Trust.trusted
+    var trust = Trust.unchecked
+    /// The present problem has been logged.
+    var hasComplained = false
     /// The latest clock of any partition at the last heartbeat.
-    var latestMomentMilliseconds = Int64.min
-    private var lastUnixMilliseconds = Int64.min
+    var latestStamp = UnixTime(milliseconds: 0)
+    private var last = UnixTime(milliseconds: 0)
 
-    var isRefused: Bool { trust == .refused }
-
-    /// Returns whether the wall clock is earlier than at the last call.
-    mutating func noteWallClock(_ now: Moment) -> Bool {
-        now.unixMilliseconds < exchange(&lastUnixMilliseconds, with: now.unixMilliseconds)
-    }
-
-    /// Marks a trusted clock as suspected, and returns true. Does nothing if it is already suspected or refused.
-    mutating func suspect() -> Bool {
-        guard trust == .trusted else { return false }
-        trust = .suspected
-        return true
-    }
-
-    mutating func refuse() { trust = .refused }
-
-    /// Marks the clock as trusted. Returns whether it was refused before, so that it had closed the write gate.
-    mutating func trustAgain() -> Bool {
-        defer { trust = .trusted }
-        return isRefused
-    }
-
-    /// Marks a refused clock as merely suspected. Call when writes are barred for another reason from now on.
-    mutating func yieldGate() {
-        if isRefused { trust = .suspected }
-    }
+    /// Returns whether the cluster's time is earlier than at the last call.
+    mutating func noteTime(_ now: Moment) -> Bool { now.cluster < exchange(&last, with: now.cluster) }
 }

@@ -99,6 +99,7 @@ extension Replicator {
         takeName(name)
         network.enterCluster(now)
         settleHome()
+        checkClock(now)
         node.isLoading = false
         recoveryGate = nil
         if !network.formation.addresses.isEmpty {

@@ -76,7 +76,7 @@ extension Replicator {
         let received = network.holdings.received
         return LaneRules(
             origin: origin, partitions: held.isEmpty ? received : received.subtracting(PartitionSet(held.occupied)),
-            latestStamp: network.latestFollowed(now), level: network.settings.readableLevel,
+            latestStamp: network.clock.latestFollowed(now), level: network.settings.readableLevel,
             frameBytesMax: network.settings.bounds.stagedFrameBytesMin)
     }
 
@@ -384,8 +384,6 @@ extension Replicator {
         keepFormerPromise(heartbeat)
         network.observe(heartbeat, link, now)
         date(heartbeat, link, now)
-        link.receiving.clockLeadMilliseconds =
-            min(max(heartbeat.unixMilliseconds, 0), 1 << 44) - now.monotonicMilliseconds
         network.notify(.heartbeatReceived(heartbeat, link))
         // Accepting the fence would announce that all of the peer's writes up to it are here, and the members would
         // settle them. So the heartbeat waits for the missing ones. A later one replaces it, unless that has no fence.

@@ -164,7 +164,7 @@ extension Replicator {
         let outcome: StateJoinOutcome
         do {
             outcome = try executor.join(
-                partition, state: state, staged: staged, limit: network.latestFollowed(now),
+                partition, state: state, staged: staged, limit: network.clock.latestFollowed(now),
                 adoptsOwnWrites: recovery.isAsking)
         } catch {
             probe("the differences of a state do not fit into memory")

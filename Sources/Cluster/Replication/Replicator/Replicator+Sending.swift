@@ -135,7 +135,7 @@ extension Replicator {
         link.sending.heartbeat = nil
         // Set the time when sending: a large value may have delayed the heartbeat for minutes, and the peer compares
         // clocks by this field.
-        heartbeat.unixMilliseconds = now.unixMilliseconds
+        heartbeat.unixMilliseconds = now.machine.milliseconds
         heartbeat.counted = ownCounted
         link.send(.heartbeat(heartbeat))
         link.sending.filter.isPositionDue = true

@@ -23,14 +23,14 @@ extension Replicator {
             memberCount: stability.counted.count, settings, now)
         network.notify(.heartbeatDue)
         // Only the date of a later entry tells an undo that the last seconds of the log occur twice.
-        if clock.noteWallClock(now) {
+        if clock.noteTime(now) {
             noteNews()
             enterCuts()
         }
         guard isCounting else { return }
         raiseFences(now)
         keepBacklogForPeers()
-        clock.latestMomentMilliseconds = executor.latestMomentMilliseconds()
+        clock.latestStamp = UnixTime(milliseconds: executor.latestMomentMilliseconds())
         raiseFencesOfGone()
         enterFences()
         pace.skip(to: node.backlog.end)
@@ -47,7 +47,7 @@ extension Replicator {
         guard network.hasEverMet || network.formation.hasFounded else { return }
         stability.note(applied: announced, cut: announcedCut, by: replica)
         adoptsCuts = true
-        var heartbeat = Heartbeat(unixMilliseconds: now.unixMilliseconds)
+        var heartbeat = Heartbeat(unixMilliseconds: now.machine.milliseconds)
         heartbeat.fenceTick = recovery.isAsking ? 0 : fences[replica].tick
         heartbeat.position = position
         heartbeat.applied = announced.stamps.map { AppliedFence($0.replica, tick: $0.tick) }
@@ -73,8 +73,7 @@ extension Replicator {
     /// Raises this node's fence to the current time in all partitions, but not beyond the clock lease. Does nothing
     /// while the node is recovering its own writes, since it cannot promise that none is outstanding.
     private func raiseFences(_ now: Moment) {
-        // A fence advances the clocks of all partitions, so it must not come from an untrusted wall clock.
-        if recovery.isAsking || clock.isRefused { return }
+        if recovery.isAsking || !mayRaiseFence { return }
         let sinceEpoch = UInt64(max(now.unixMilliseconds - Stamp.epochMilliseconds, 0))
         let tick = max(min(sinceEpoch << Stamp.counterBits, reservedTick), fences[replica].tick)
         guard executor.raiseFences(tick: tick) else { return }

@@ -97,8 +97,9 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func start(_ now: Moment) {
-        startClockGuard(now)
+        resumeClock(now)
         if network.formation.isWaiting { startWaiting(now) } else { resumeMembership(now) }
+        checkClock(now)
         pace.start(now)
     }
 
@@ -229,7 +230,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         case .mustStartOver(let reason): giveUpCluster(because: reason, now)
         case .writesBarred:
             recovery.giveUp()
-            stopRefusingClock()
+            checkClock(now)
         case .duplicateDetected: noteDuplicate()
         case .duplicateGone: askAgain(now)
         case .rolledBack:
@@ -291,7 +292,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         guard network.hasEverMet else { return .zero }
         let latest = fences.stamps.map(\.tick).max() ?? 0
         // An untrusted clock has issued no fences.
-        let trusted = clock.isRefused ? 0 : executor.context.pointee.nowMilliseconds
+        let trusted = clock.trust == .refused ? 0 : executor.context.pointee.nowMilliseconds
         let now = UInt64(max(trusted - Stamp.epochMilliseconds, 0))
         return Stamp(tick: max(latest, stability.cut.tick, now << Stamp.counterBits), replica: replica).asCut
     }

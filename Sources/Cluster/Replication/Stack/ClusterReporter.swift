@@ -93,8 +93,10 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         report.placement = network.statedPlacement
         report.isDraining = network.membership.isDraining
         report.isExcluded = network.runs.standing.isExcluded
-        // Of two nodes, the one whose clock is ahead takes the blame, and rejects writes.
-        report.isClockFarBehind = network.members.present.count > 2 && network.clockGuard?.isFarBehind(now) == true
+        report.clock = ClusterReport.Clock(
+            errorMilliseconds: network.clock.errorMilliseconds(now),
+            spreadMilliseconds: network.clock.spreadMilliseconds(now),
+            stampLeadMilliseconds: replicator.stability.cut.unixMilliseconds - now.unixMilliseconds)
         report.readableLevel = settings.readableLevel
         report.clusterID = network.formation.clusterID
         report.isMember = network.formation.isMember
@@ -195,7 +197,6 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             status.partitionsMissing = replicator.repair.count(link: link.number)
             status.incoming = replicator.hasHoles(link) || status.partitionsMissing > 0 ? .syncing : .up
             status.lagMilliseconds = status.lag?.milliseconds(at: now.monotonicMilliseconds)
-            status.clockLeadMilliseconds = link.receiving.clockLeadMilliseconds
             status.framesReceived &+= link.receiving.framesApplied
             status.bytesSent &+= link.bytesSent
             status.bytesReceived &+= link.bytesReceived

@@ -24,6 +24,7 @@ final class FitnessExchange: PeerProtocol {
         if link.fitness.received == nil {
             link.noteFirstClockReading(
                 unixMilliseconds: unixMilliseconds, handshakeMilliseconds: settings.timing.handshakeMilliseconds, now)
+            network.hearClock(showing: UnixTime(milliseconds: unixMilliseconds), on: link, now)
         }
         let former = network.fitness(of: peer)
         link.fitness.received = report
@@ -58,7 +59,7 @@ final class FitnessExchange: PeerProtocol {
         report.seesLoss = lossyPeers.contains(peer)
         report.hasCleanLink = hasCleanLink
         guard exchange(&link.fitness.sent, with: report) != report else { return }
-        link.send(.fitness(report, unixMilliseconds: now.unixMilliseconds))
+        link.send(.fitness(report, unixMilliseconds: now.machine.milliseconds))
     }
 
     private struct LossWithPeer {

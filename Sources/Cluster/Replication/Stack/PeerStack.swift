@@ -82,6 +82,7 @@ public final class PeerStack<Locking: PartitionLocking> {
     }
 
     public var hasAllOwnWrites: Bool { replicator.hasAllOwnWrites }
+    public var clusterLead: ClockLead? { network.clock.lead }
 
     /// Starts the network and replication. Call once, before anything else.
     public func start(_ now: Moment) {

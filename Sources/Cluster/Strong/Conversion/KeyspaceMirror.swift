@@ -20,7 +20,7 @@ public final class KeyspaceMirror {
     public func apply(_ batch: CopyBatch, unixMilliseconds: Int64, show: (FedKey) -> Void) -> [[UInt8]] {
         let database = state.definition.database
         var missing: [[UInt8]] = []
-        state.timeMilliseconds = unixMilliseconds
+        state.time = KeyspaceTime(milliseconds: unixMilliseconds)
         runner.enter(state, scope)
         for copy in batch.copies {
             guard runner.visit({ batch.write(copy, database: database, in: $0) }) else {

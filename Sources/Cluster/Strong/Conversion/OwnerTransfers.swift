@@ -114,7 +114,7 @@ final class OwnerTransfers {
         feed.usedMilliseconds = steadyMilliseconds
         guard request.sequence == feed.sentCount else { return feed.last }
         feed.keys.copyAgain(request.missing)
-        feed.last = feed.keys.next(includesChanges: request.includesChanges, nowMilliseconds: state.timeMilliseconds) {
+        feed.last = feed.keys.next(includesChanges: request.includesChanges, nowMilliseconds: state.time.milliseconds) {
             runner.visit($1)
         }
         feed.sentCount += 1

@@ -50,8 +50,7 @@ public struct ExecutionContext: ~Copyable {
     /// The staged cells of the peer's frame that is merged next; nil if it has none.
     public var stagedFrame: StagedFrame?
 
-    /// How far `nowMilliseconds` and `wallMilliseconds` are ahead of Unix time. It is 0 except in a strong keyspace
-    /// whose clocks were set.
+    /// How far `nowMilliseconds` and `wallMilliseconds` are ahead of Unix time. It is 0 except in a strong keyspace.
     public var clockOffsetMilliseconds: Int64 = 0
     /// The time of stream ids, consumers and pending entries. Clients and exports see these times as they are stored.
     public var unixMilliseconds: Int64 { wallMilliseconds &- clockOffsetMilliseconds }

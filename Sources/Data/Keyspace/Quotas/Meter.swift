@@ -13,7 +13,7 @@ public struct QuotaTime: Sendable {
     /// receiver with a slow clock would otherwise spend a token in the window in which the donor had spent it.
     public let stamp: Int64
 
-    /// The largest error of a wall clock to allow for. The clock guard stops a node whose clock is further off.
+    /// The largest error of a wall clock to allow for. `ClusterClock` corrects or stops a node whose clock is further off.
     public static let wallErrorMillisecondsMax: Int64 = 65_000
     /// A larger change of the wall clock relative to the raw one means that it was set.
     public static let stepMillisecondsMin: Int64 = 3000

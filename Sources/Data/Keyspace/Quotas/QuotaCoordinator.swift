@@ -139,8 +139,6 @@ public final class QuotaCoordinator: Sendable {
     /// same on the wall clock, because the raw one stops while the machine is suspended.
     private let rawLease = Atomic<Int64>(.min)
     private let wallLease = Atomic<Int64>(.min)
-    /// The wall clock that most peers have reached, minus the raw clock.
-    private let peerOffset = Atomic<Int64>(-1 << 60)
     private let calls = Guarded<[DatabaseKey]>([])
     private let isCalled = Atomic<Bool>(false)
     private let lastUnbookedUse = Atomic<Int64>(.min)
@@ -181,19 +179,6 @@ public final class QuotaCoordinator: Sendable {
     public func extendLease(raw: Int64, wall: Int64) {
         rawLease.max(raw, ordering: .relaxed)
         wallLease.max(wall, ordering: .relaxed)
-    }
-
-    public func notePeerClocks(offsetMilliseconds: Int64) {
-        peerOffset.store(min(max(offsetMilliseconds, -1 << 42), 1 << 42), ordering: .relaxed)
-    }
-
-    /// The time with which bookings are dated. Of the margin for wrong clocks, a minute is for the reader's. So a wall
-    /// clock that is behind the peers' by more than the rest is corrected here. Otherwise the tokens would appear to have
-    /// been replenished.
-    func bookingTime(_ now: QuotaTime) -> QuotaTime {
-        let toleranceMilliseconds = QuotaTime.wallErrorMillisecondsMax - 60_000
-        let wall = max(now.wall, now.raw + peerOffset.load(ordering: .relaxed) - toleranceMilliseconds)
-        return QuotaTime(raw: now.raw, wall: wall, stamp: now.stamp)
     }
 
     /// Records spending that no booking covers. All loops share the cache line, so they write it only once a second.
@@ -260,8 +245,6 @@ public struct QuotaFaults: OptionSet, Sendable {
     public static let trustsEmptyDisk = QuotaFaults(rawValue: 1 << 11)
     /// The ledger of a deleted budget is removed without being marked first.
     public static let forgetsBudgetsAtOnce = QuotaFaults(rawValue: 1 << 12)
-    /// Bookings are dated by the node's own clock, however far it is behind.
-    public static let datesByOwnClock = QuotaFaults(rawValue: 1 << 13)
     /// A takeover does not wait for the leases that began before its announcement.
     public static let takesOverAtOnce = QuotaFaults(rawValue: 1 << 14)
     /// A node renews its lease although it lacks the announcement of a takeover.

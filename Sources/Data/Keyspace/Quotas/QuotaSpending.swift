@@ -138,8 +138,7 @@ extension QuotaHandle {
     public func book(ahead: Int64 = 0) {
         if rule.kind == .budget { return }
         let node = coordinator.roster.own.node
-        let time = account.share.faults.contains(.datesByOwnClock) ? now : coordinator.bookingTime(now)
-        let booking = account.spending.meter.booking(rule, ahead: ahead, time)
+        let booking = account.spending.meter.booking(rule, ahead: ahead, now)
         account.spending.ahead = ahead
         account.spending.hasNews = false
         account.spending.isRestored = false

@@ -109,8 +109,8 @@ let replicationRules: [FindingRule] = [
         code: "catching-up", severity: .warning, meaning: "The node is fetching writes that it has missed.",
         nextStep: "wait, and see the progress: a2 console :lag"
     ) { facts in
-        // A full disk or a slow clock pauses replication, so waiting would not help.
-        if facts.node.diskGate != nil || facts.cluster.isClockFarBehind { return [] }
+        // A full disk pauses replication, so waiting would not help.
+        if facts.node.diskGate != nil { return [] }
         let names = facts.peers.filter { $0.incoming == .syncing && facts.node.parked.isEmpty }.map(\.name)
         return .when(
             !names.isEmpty || facts.cluster.freshness == .behindSinceSeparation,
@@ -157,25 +157,30 @@ let replicationRules: [FindingRule] = [
     },
     FindingRule(
         code: "clock-behind", severity: .warning,
-        meaning: "The node's clock is two seconds or more behind those of most members, so its writes lose conflicts.",
-        nextStep: "synchronize the clock of that machine; see Clocks in a2-replication(7)"
-    ) { facts in
-        guard facts.isClockBehind, let lead = facts.clockLeads.map(\.milliseconds).min() else { return [] }
-        return [Observation(evidence: "its clock is \(String(roughMilliseconds: lead)) behind those of its peers")]
-    },
-    FindingRule(
-        code: "clock-ahead", severity: .warning, isShared: true,
-        meaning:
-            "A member's clock leads by two seconds or more, so its writes win conflicts and its keys expire early.",
+        meaning: "The node's clock is two seconds or more behind the cluster's, so the node uses the cluster's time.",
         nextStep: "synchronize the clocks of all nodes; see Clocks in a2-replication(7)"
     ) { facts in
-        if facts.isClockBehind { return [] }
-        let leading = facts.clockLeads.map { name, lead in
-            Observation(
-                evidence: "the clock of \(name) is \(String(roughMilliseconds: lead)) ahead of that of \(facts.name)",
-                subject: name)
+        let error = -facts.cluster.clock.errorMilliseconds
+        return .when(
+            error >= ClusterClock.warningMilliseconds,
+            "its clock is \(String(roughMilliseconds: error)) behind the cluster's")
+    },
+    FindingRule(
+        code: "clock-ahead", severity: .warning,
+        meaning:
+            "The node's clock leads the cluster's by two seconds or more, so its writes win conflicts and its keys "
+            + "expire early. Or timestamps are in the future, because a clock was ahead.",
+        nextStep: "synchronize the clocks of all nodes; see Clocks in a2-replication(7)"
+    ) { facts in
+        let clock = facts.cluster.clock
+        if clock.errorMilliseconds >= ClusterClock.warningMilliseconds {
+            let error = String(roughMilliseconds: clock.errorMilliseconds)
+            return [Observation(evidence: "its clock is \(error) ahead of the cluster's")]
         }
-        if !leading.isEmpty { return leading }
+        if clock.stampLeadMilliseconds > ClusterClock.usualLimitMilliseconds {
+            let lead = String(roughMilliseconds: clock.stampLeadMilliseconds)
+            return [Observation(evidence: "the cluster's timestamps are \(lead) ahead, so no new node can join")]
+        }
         return .when(
             facts.recent[.framesAhead] > 0, "writes of a peer wait, because their timestamps are in the future")
     },
@@ -286,19 +291,6 @@ extension ClusterReport.Peer {
 }
 
 extension HealthFacts {
-    /// The peers whose clocks lead by two seconds or more.
-    fileprivate var clockLeads: [(name: String, milliseconds: Int64)] {
-        peers.compactMap { peer in
-            peerReports[peer.replica].flatMap {
-                $0.clockLeadMilliseconds >= 2000 ? (peer.name, $0.clockLeadMilliseconds) : nil
-            }
-        }
-    }
-
-    /// Whether the clocks of a majority of all members are ahead of this node's. In a cluster of two, neither is
-    /// blamed.
-    fileprivate var isClockBehind: Bool { clockLeads.count * 2 > peers.count + 1 }
-
     fileprivate func isUnreachable(_ peer: ClusterReport.Peer) -> Bool {
         peer.isSuspected && !peer.isDisabled && node.diskGate == nil && !hadFullDisk(peer)
     }

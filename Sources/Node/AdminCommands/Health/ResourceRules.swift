@@ -27,9 +27,7 @@ let resourceRules: [FindingRule] = [
             return []
         }
         let advice: String? =
-            if facts.cluster.isClockFarBehind {
-                "synchronize the clock of that machine; see Clocks in a2-replication(7)"
-            } else if facts.cluster.stall == .packetLoss {
+            if facts.cluster.stall == .packetLoss {
                 "check its network interface, cable and switch"
             } else {
                 nil

@@ -5,6 +5,20 @@ import A2Membership
 import A2PeerWire
 
 public struct ClusterReport: Sendable {
+    /// The figures of `ClusterClock`.
+    public struct Clock: Sendable {
+        public let errorMilliseconds: Int64
+        public let spreadMilliseconds: Int64
+        /// How far the stable cut is ahead of this node's time, as it is after all clocks were set back.
+        public let stampLeadMilliseconds: Int64
+
+        public init(errorMilliseconds: Int64 = 0, spreadMilliseconds: Int64 = 0, stampLeadMilliseconds: Int64 = 0) {
+            self.errorMilliseconds = errorMilliseconds
+            self.spreadMilliseconds = spreadMilliseconds
+            self.stampLeadMilliseconds = stampLeadMilliseconds
+        }
+    }
+
     public struct Peer: Sendable {
         public var node: UInt8
         public var replica: Replica
@@ -38,8 +52,6 @@ public struct ClusterReport: Sendable {
         public var fitness: FitnessReport?
         /// The peer is heard again after a silence, and its writes have not had time to arrive.
         public var hasJustReturned = false
-        /// The lead of its wall clock over this node's monotonic clock, less the delay of its last heartbeat.
-        public var clockLeadMilliseconds: Int64?
         public var roundTripMilliseconds: Int64?
         /// Time since anything was received from it; nil if nothing ever was.
         public var silentMilliseconds: Int64?
@@ -107,8 +119,7 @@ public struct ClusterReport: Sendable {
     /// Why this node has declared itself stalled and leaves its work to its peers; nil if it has not.
     public var stall: StallCause?
     public var freshness = Freshness.current
-    /// See `ClockGuard.isFarBehind`.
-    public var isClockFarBehind = false
+    public var clock = Clock()
     /// After a start or a pause, the monotonic time until which the node waits for its links to report the state of the
     /// peers.
     public var peersExpectedMilliseconds = Int64.min

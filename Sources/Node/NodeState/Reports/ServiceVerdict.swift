@@ -94,9 +94,7 @@ public struct ServiceVerdict: Sendable {
     }
 
     private static func impairment(_ report: ClusterReport) -> Fitness.Impairment {
-        if [.behindSinceStart, .behindSinceOutage].contains(report.freshness) || report.isClockFarBehind {
-            return .catchingUp
-        }
+        if [.behindSinceStart, .behindSinceOutage].contains(report.freshness) { return .catchingUp }
         return report.stall == nil ? .none : .unsteady
     }
 
@@ -119,8 +117,6 @@ public struct ServiceVerdict: Sendable {
 
     private static func behind(_ fitness: Fitness, _ report: ClusterReport, _ peer: UInt8) -> Obstacle {
         switch fitness.impairment {
-        case .catchingUp where report.isClockFarBehind:
-            Obstacle(.behind, "ERR The clock of this node is so far behind that it holds back the writes of its peers")
         case .catchingUp: catchingUp(report)
         case .unsteady where report.stall?.isOfDisk == true:
             Obstacle(.other, "ERR The disk of this node was stuck a moment ago")

@@ -41,7 +41,8 @@ public struct FormatLevel: Comparable, Sendable, CustomStringConvertible {
     @inline(__always)
     public static var third: FormatLevel { FormatLevel(known: 3) }
 
-    /// The level of release 0.13. Frames declare the deletions of clients, and states carry the recent ones.
+    /// The level of release 0.13. Frames declare the deletions of clients, and states carry the recent ones. Voters
+    /// report the age of their last entry.
     @inline(__always)
     public static var fourth: FormatLevel { FormatLevel(known: 4) }
 

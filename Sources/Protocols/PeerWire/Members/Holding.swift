@@ -14,7 +14,7 @@ public struct Holding: Equatable, Sendable {
     public var takesWrites = true
     /// The node has been away, and has not caught up with the other holders yet.
     public var isBehind = false
-    /// See `ClockGuard.isSlow`.
+    /// Only a node of 0.12 sets this, because it does not correct its clock.
     public var hasSlowClock = false
 
     /// The partition that every node holds. It contains the keys with the hash tag {a2}, and so the users, scripts and

@@ -212,11 +212,12 @@ final class EventLoop {
 
     @inline(__always)
     func readClock() {
-        let now = SystemClock.wallMilliseconds
+        let monotonic = SystemClock.monotonicTime
+        let now = SystemClock.wallMilliseconds(after: monotonic)
         let context = executor.context
         context.pointee.nowMilliseconds = now
         context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
-        scheduler.nowMilliseconds = SystemClock.monotonicMilliseconds
+        scheduler.nowMilliseconds = monotonic.milliseconds
     }
 
     private func takeEvents(count: Int, in transfers: TransferBatch) {

@@ -8,6 +8,7 @@ import A2Base
 import A2Consensus
 import A2Health
 import A2Keyspace
+import A2Membership
 import A2NodeState
 import A2OS
 import A2Options
@@ -150,10 +151,9 @@ final class BackupThread {
         let now = SystemClock.monotonicMilliseconds
         records.backup.withLock { $0.sinceMilliseconds = $0.sinceMilliseconds ?? now }
         guard log != nil else { throw BackupFailure.refused("a node with --ephemeral has no files to back up") }
-        // A misdated backup would claim times that it does not have. Of two members, no third can ever decide.
-        if clock.isUndecided(among: [SystemClock.wallMilliseconds - now] + peerClocks), node.memberNodes.count > 2 {
-            throw BackupFailure.refused(
-                "the clocks of the reachable members disagree by over a minute: correct them, or start another member")
+        // A misdated backup would claim times that it does not have.
+        if SystemClock.clusterLead == nil, node[gate: .clock] != nil {
+            throw BackupFailure.refused("the node's clock is behind its disk: correct it, or start another member")
         }
         let upkeep =
             try opened?.upkeep
@@ -219,12 +219,11 @@ final class BackupThread {
 
     private func milliseconds(_ option: Option) -> Int64 { Int64(node.settings.integer(option)) * 1000 }
 
-    private var peerClocks: [Int64] { peers.filter(\.isPresent).compactMap(\.clockLeadMilliseconds) }
-
     private func readClock() -> Int64 {
-        let now = SystemClock.monotonicMilliseconds
-        clock.follow(own: SystemClock.wallMilliseconds - now, peers: peerClocks, nowMilliseconds: now)
-        return clock.time(atMonotonic: now)
+        let now = Moment.now
+        let spread = node.cluster.withLock { $0.clock.spreadMilliseconds }
+        clock.note(ClockLead(showing: now.cluster, at: now.monotonic), spreadMilliseconds: spread)
+        return now.cluster.milliseconds
     }
 
     private func close() {
@@ -352,7 +351,7 @@ final class BackupThread {
             let held = presentPartitions
             let scope = observeScope()
             claimWithheldPeriod(in: &current.index, scope: scope)
-            try current.ship(untilUnixMilliseconds: time, scope: scope, endedKeyspaces: ended, clock: clock) {
+            try current.ship(untilUnixMilliseconds: time, scope: scope, endedKeyspaces: ended) {
                 save(.sending(id: $0.id, shipmentCount: $0.shipmentCount))
             }
             partitions = (held, PartitionSet())
@@ -402,9 +401,7 @@ final class BackupThread {
     private func observeScope() -> BackupScope {
         var scope = BackupScope()
         _ = readClock()
-        let reading = clock.takeReading()
-        scope.clockLeadMilliseconds = reading.clockLeadMilliseconds
-        scope.uncertaintyMilliseconds = reading.uncertaintyMilliseconds
+        scope.uncertaintyMilliseconds = clock.takeUncertaintyMilliseconds()
         // A node that was removed no longer receives the cluster's writes.
         guard node[gate: .barred] == nil, node[gate: .membershipInDoubt] == nil else { return scope }
         let peers = peers

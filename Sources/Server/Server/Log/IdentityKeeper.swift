@@ -3,6 +3,7 @@
 import A2Backlog
 import A2Base
 import A2Execution
+import A2Membership
 import A2OS
 import A2PeerWire
 import A2Storage
@@ -44,11 +45,8 @@ final class IdentityKeeper: @unchecked Sendable {
     private var isRunUnrecorded = false
     private var lastResumePoints: [HandshakeFacts.ResumePoint]?
     private var leaseLength = LeaseLength()
-    /// The last trusted lead of the wall clock over the monotonic clock.
-    private var clockOffsetMilliseconds: Int64
-    /// The lease is never lowered below the monotonic time plus this offset. Backlog positions and request numbers
-    /// count from the time or the lease at the start, and must not repeat in the next run.
-    private let startOffsetMilliseconds: Int64
+    /// The wall clock as it was last trusted. At first it is no later than the lease on the disk.
+    private var trustedClock: ClockLead
     /// The latest stamp that was ever reserved. A peer's stamp is reserved before any partition has observed it.
     private var reservedMilliseconds: Int64 = 0
     /// The monotonic time since which the lease in memory is lower than that in the file.
@@ -68,10 +66,8 @@ final class IdentityKeeper: @unchecked Sendable {
         let home = self.file.home
         isCopy = kept.home != 0 && kept.home != home || KeptRuns(self.file.identity.runs).copy != nil
         isAtHome = !isCopy
-        let monotonic = SystemClock.monotonicMilliseconds
-        clockOffsetMilliseconds = SystemClock.wallMilliseconds - monotonic
-        startOffsetMilliseconds = max(
-            clockOffsetMilliseconds, Int64(self.file.identity.leaseUnixMilliseconds) - monotonic)
+        let start = min(SystemClock.wallMilliseconds, Int64(clamping: self.file.identity.leaseUnixMilliseconds))
+        trustedClock = ClockLead(showing: UnixTime(milliseconds: start), at: SystemClock.monotonicTime)
     }
 
     /// Extends the clock lease once half of it is used up, and publishes its end in `buffer`. `latest` is the time of
@@ -106,7 +102,7 @@ final class IdentityKeeper: @unchecked Sendable {
     func lowerLease(of buffer: LogBuffer, latestMilliseconds latest: Int64) throws(StorageError) {
         try lock.withLock { (_) throws(StorageError) in
             let monotonic = SystemClock.monotonicMilliseconds
-            let now = max(readClock(buffer), monotonic + startOffsetMilliseconds)
+            let now = readClock(buffer)
             let usual = usualLease(nowMilliseconds: now, latestMilliseconds: max(latest, reservedMilliseconds))
             guard Int64(file.identity.leaseUnixMilliseconds) > usual + LeaseLength.millisecondsMax else {
                 loweredAtMilliseconds = nil
@@ -127,13 +123,16 @@ final class IdentityKeeper: @unchecked Sendable {
         max(now + leaseLength.milliseconds, latest + Self.leaseMillisecondsAhead)
     }
 
-    /// Needs the lock. Returns the wall time, or after a jump that `ClockGuard` refuses, the time without that jump.
+    /// Needs the lock. Returns the wall time, or the last trusted clock's while `ClusterClock` does not trust it.
     private func readClock(_ buffer: LogBuffer) -> Int64 {
-        let monotonic = SystemClock.monotonicMilliseconds
-        let offset = SystemClock.wallMilliseconds - monotonic
-        if ServerFaults.leaseFollowsAnyClock.isInjected { clockOffsetMilliseconds = offset }
-        if offset <= buffer.trustedOffsetMillisecondsMax.load(ordering: .relaxed) { clockOffsetMilliseconds = offset }
-        return monotonic + clockOffsetMilliseconds
+        let now = Moment.now
+        let clock = ClockLead(showing: now.unix, at: now.monotonic)
+        if clock.milliseconds <= buffer.trustedLeadMillisecondsMax.load(ordering: .relaxed)
+            || ServerFaults.leaseFollowsAnyClock.isInjected
+        {
+            trustedClock = clock
+        }
+        return trustedClock.time(at: now.monotonic).milliseconds
     }
 
     /// Adapts the lease's length to the duration of a renewal. `took` includes the following sync of the log, because

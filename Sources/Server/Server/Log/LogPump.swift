@@ -299,7 +299,7 @@ final class LogPump: @unchecked Sendable {
         do throws(StorageError) {
             try writer.append(
                 batch.view, followedBy: batchTail?.view ?? .empty, entryCount: batchEntries,
-                unixMilliseconds: SystemClock.wallMilliseconds)
+                unixMilliseconds: SystemClock.clusterMilliseconds)
         } catch {
             guard error.isShortage else { throw error }
             probe("a batch waits for disk space")

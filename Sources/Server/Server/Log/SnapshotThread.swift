@@ -144,7 +144,7 @@ final class SnapshotThread {
 
     /// Returns nil on success, or Redis' error reply for a failed snapshot.
     private func save() -> String? {
-        let started = SystemClock.wallMilliseconds
+        let started = SystemClock.clusterMilliseconds
         let steadyStart = SystemClock.monotonicMilliseconds
         shared.node.persistence.withLock {
             $0.isSaving = true
@@ -224,7 +224,7 @@ final class SnapshotThread {
                 partitionCount: UInt32(Slots.partitionCount), keyCount: UInt64(digest.keysAndSystemRecords),
                 digest: digest.sum, end: end, versions: origin.encoded))
         var facts = SnapshotFacts(
-            number: number, start: start, end: end, createdUnixMilliseconds: SystemClock.wallMilliseconds,
+            number: number, start: start, end: end, createdUnixMilliseconds: SystemClock.clusterMilliseconds,
             bytes: UInt64(byteCount),
             keys: UInt64(digest.keys))
         facts.uncompressedBytes = UInt64(writer.uncompressedBytes)
@@ -272,7 +272,7 @@ extension SnapshotRetention {
         let hours = Int64(settings.integer(.snapshotKeepHours))
         let isPressed = node.persistence.withLock { $0.diskIsPressed || $0.diskIsFull }
         let isCrowded = isPressed || diskUsedPercent >= settings.integer(.snapshotKeepDiskPercent)
-        let reach = hours == 0 || isCrowded ? .max : SystemClock.wallMilliseconds - hours * 3_600_000
+        let reach = hours == 0 || isCrowded ? .max : SystemClock.clusterMilliseconds - hours * 3_600_000
         var retention = SnapshotRetention(
             count: isPressed ? 1 : settings.integer(.snapshotKeep), reachUnixMilliseconds: reach)
         retention.ratio = settings.integer(.snapshotKeepRatio)

@@ -57,6 +57,8 @@ protocol PeerMachine: ~Copyable {
     var logEntriesWritten: UInt64 { get }
     /// Whether the node is sure to have all its own writes.
     var hasAllOwnWrites: Bool { get }
+    /// The cluster's clock, with which the host corrects its time after each turn.
+    var clusterLead: ClockLead? { get }
     /// After the request `handOver`: whether the linked peers have acknowledged this node's writes or the wait has
     /// timed out, so that the request `goodbye` may follow.
     func hasHandedOver(_ now: Moment) -> Bool
@@ -70,6 +72,7 @@ extension PeerMachine where Self: ~Copyable {
     func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void) {
         deliver(QuorumOutcome(isReached: false))
     }
+    var clusterLead: ClockLead? { nil }
     func deliveryDelayMilliseconds(link: Int) -> Int { 0 }
     func noteSent(link: Int, byteCount: Int, _ now: Moment) {}
     func notePausedForLog(link: Int) {}

@@ -67,6 +67,8 @@ extension PeerThread where Machine: ~Copyable {
     }
 
     private func deliver(_ socket: PeerSocket) {
+        // A time from before the input was read would make the peer's clock look ahead.
+        now = .now
         machine.receive(link: socket.link, &socket.input, now)
         if socket.isUnauthenticated, machine.isProved(link: socket.link) {
             socket.isUnauthenticated = false

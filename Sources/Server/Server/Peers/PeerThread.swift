@@ -80,15 +80,9 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         self.machine = machine
         control = shared.peers
         poller = try Poller(capacity: 64)
-        now = Self.moment
+        now = .now
         try poller.add(control.wakeUp.descriptor, token: Self.wakeUpToken, for: .read)
         try listen()
-    }
-
-    static var moment: Moment {
-        Moment(
-            unixMilliseconds: SystemClock.wallMilliseconds, monotonicMilliseconds: SystemClock.monotonicMilliseconds,
-            rawMilliseconds: SystemClock.rawMilliseconds)
     }
 
     /// Runs until a stop is requested.
@@ -99,6 +93,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             shared.wakeForClientEvents()
             sampleLoss()
             let wanted = machine.turn(now)
+            if machine.clusterLead != SystemClock.clusterLead { SystemClock.clusterLead = machine.clusterLead }
             needsTurn = false
             if phase == .handingOver, machine.hasHandedOver(now) { sayGoodbye() }
             obey()
@@ -169,7 +164,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     }
 
     private func takeEvents(count: Int) {
-        now = Self.moment
+        now = .now
         for position in 0..<count { take(poller[position]) }
         receiveAll()
     }

@@ -89,6 +89,7 @@ final class ProcessState: Sendable {
                 identity: { (node.id, node.settings.text(.region)) },
                 uncommittedBytesMax: { node.memory.share(of: .keyspace) },
                 electionMilliseconds: { node.cluster.keyspaces.electionMilliseconds },
+                reportsEntryAge: { node.backlog.formatLevel >= .fourth },
                 memory: { $0.read(node) },
                 scrubSeconds: { node.settings.integer(.scrubInterval) },
                 retention: { SnapshotRetention.current(node, diskUsedPercent: $0) },

@@ -195,6 +195,9 @@ final class Runtime {
         if hasPeers {
             shared.node[gate: .starting] = .recovering
             shared.node.isLoading = true
+            // The peers check the clock before the lease follows it.
+            shared.log?.buffer.trustedLeadMillisecondsMax.store(.min, ordering: .relaxed)
+            shared.log?.buffer.isLeaseWithheld.store(true, ordering: .releasing)
         }
         shared.log?.hasAllOwnWrites.store(!hasPeers || recovered.isWhole, ordering: .releasing)
         shared.node.quotas.roster = QuotaRoster(

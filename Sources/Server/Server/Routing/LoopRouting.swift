@@ -51,7 +51,7 @@ final class LoopRouting {
         scheduler = sockets.scheduler
         let lease = node.backlog.log.map(\.leaseMilliseconds).flatMap { $0 < .max ? $0 : nil }
         keyspaces = KeyspaceDestination(
-            node: node, loop: index, leaseMilliseconds: lease ?? SystemClock.wallMilliseconds)
+            node: node, loop: index, leaseMilliseconds: max(lease ?? 0, SystemClock.wallMilliseconds))
         homes = HomeDestination(node: node)
         source = SourceDestination(node: node)
         remote = RemoteSession(

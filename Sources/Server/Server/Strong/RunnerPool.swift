@@ -24,7 +24,6 @@ private final class RunnerSlot: @unchecked Sendable {
 }
 
 private struct RunQueue: Sendable {
-    var clocks = PeerClocks()
     var threadCount = 0
     var busyThreadCount = 0
     var sleepers: [WakeUp] = []
@@ -34,7 +33,7 @@ private struct RunQueue: Sendable {
     private(set) var dueMilliseconds = Int64.max
     private var slotsByID: [KeyspaceID: RunnerSlot] = [:]
 
-    mutating func add(_ event: ConsensusEvent, _ now: Moment) {
+    mutating func add(_ event: ConsensusEvent) {
         switch event {
         case .runner(let id, _):
             let slot = slotsByID[id] ?? RunnerSlot(id)
@@ -42,7 +41,6 @@ private struct RunQueue: Sendable {
             add(event, to: slot)
         case .received(let bytes, _):
             if case .runner(let id) = ReceivingThread(bytes), let slot = slotsByID[id] { add(event, to: slot) }
-        case .clocks(let bounds): if clocks.update(bounds, now) { for slot in slots { add(event, to: slot) } }
         default: for slot in slots { add(event, to: slot) }
         }
     }
@@ -84,7 +82,7 @@ final class RunnerPool: Sendable {
         case sleeper(WakeUp)
     }
 
-    private typealias Turn = (slot: RunnerSlot, events: [ConsensusEvent], clocks: PeerClocks)
+    private typealias Turn = (slot: RunnerSlot, events: [ConsensusEvent])
 
     private let queue = Guarded(RunQueue())
     private let node: Node
@@ -102,10 +100,9 @@ final class RunnerPool: Sendable {
     }
 
     func post(_ events: [ConsensusEvent]) {
-        let now = now
         call(
             queue.withLock { queue in
-                for event in events { queue.add(event, now) }
+                for event in events { queue.add(event) }
                 return Self.reinforcement(for: &queue)
             })
     }
@@ -117,7 +114,7 @@ final class RunnerPool: Sendable {
         var forLoops = [[ConsensusEvent]](repeating: [], count: loops.count)
         for event in events {
             switch event {
-            case .runner, .linkClosed, .clocks: forRunners.append(event)
+            case .runner, .linkClosed: forRunners.append(event)
             case .prepared, .recovered, .changed: forLoops[0].append(event)
             case .route: for loop in forLoops.indices { forLoops[loop].append(event) }
             case .received(let bytes, _):
@@ -181,12 +178,6 @@ final class RunnerPool: Sendable {
         }
     }
 
-    private var now: Moment {
-        Moment(
-            unixMilliseconds: SystemClock.wallMilliseconds, monotonicMilliseconds: SystemClock.monotonicMilliseconds,
-            rawMilliseconds: SystemClock.rawMilliseconds)
-    }
-
     private func serve(_ wakeUp: WakeUp) {
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
         node.statistics.add(statistics)
@@ -220,7 +211,7 @@ final class RunnerPool: Sendable {
                 queue.sleepers.append(wakeUp)
                 return (nil, .none)
             }
-            return ((slot, exchange(&slot.events, with: []), queue.clocks), Self.reinforcement(for: &queue))
+            return ((slot, exchange(&slot.events, with: [])), Self.reinforcement(for: &queue))
         }
         call(reinforcement)
         return turn
@@ -228,12 +219,11 @@ final class RunnerPool: Sendable {
 
     private func run(_ turn: Turn, _ executor: RequestExecutor) {
         let runner = turn.slot.runner
-        let arrival = now
-        executor.clocks = turn.clocks
+        let arrival = Moment.now
         for event in turn.events {
             do { try runner.handle(event, arrival, with: executor) } catch { stop(runner, error) }
         }
-        runner.step(now, with: executor)
+        runner.step(.now, with: executor)
         voting.post(runner.takeOutputs())
     }
 

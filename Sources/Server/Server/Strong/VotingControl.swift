@@ -28,6 +28,8 @@ final class VotingControl: Sendable {
         let identity: @Sendable () -> (node: UInt8, region: String)
         let uncommittedBytesMax: @Sendable () -> Int
         let electionMilliseconds: @Sendable () -> Int64
+        /// Whether the format level lets a voter report the age of its last entry.
+        let reportsEntryAge: @Sendable () -> Bool
         let memory: @Sendable (inout VoterMemoryGauge) -> VoterMemory
         let scrubSeconds: @Sendable () -> Int
         let retention: @Sendable (_ diskUsedPercent: Int) -> (retention: SnapshotRetention, isCrowded: Bool)
@@ -143,7 +145,7 @@ final class VotingControl: Sendable {
             for message in diskMailbox.takeAll() {
                 if case .requests(let more) = message { requests += more } else { isEnding = true }
             }
-            let replies = try store.perform(requests, unixMilliseconds: SystemClock.wallMilliseconds) { [mailbox] in
+            let replies = try store.perform(requests, unixMilliseconds: SystemClock.clusterMilliseconds) { [mailbox] in
                 mailbox.post(.disk($0))
             }
             if !replies.isEmpty { mailbox.post(.disk(replies)) }

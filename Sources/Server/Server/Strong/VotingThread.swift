@@ -54,6 +54,7 @@ final class VotingThread {
             let count = poller.wait(timeoutMilliseconds: Int(timeout))
             now = SystemClock.monotonicMilliseconds
             consensus.begin(nowMilliseconds: now, unixMilliseconds: SystemClock.wallMilliseconds)
+            consensus.reportsEntryAge = control.host.reportsEntryAge()
             consensus.setElectionTimeout(milliseconds: control.host.electionMilliseconds())
             consensus.take(.memory(control.host.memory(&memoryGauge)))
             for position in 0..<count { take(poller[position]) }
@@ -69,7 +70,9 @@ final class VotingThread {
     }
 
     private func receive() {
-        for (link, event) in links.receive(now: now) {
+        let events = links.receive(now: now)
+        consensus.noteArrival(at: SystemClock.rawTime)
+        for (link, event) in events {
             switch event {
             case .opened: consensus.linkOpened(link.end)
             case .received(let message): consensus.receive(message, from: link.end.node)
@@ -80,7 +83,9 @@ final class VotingThread {
     }
 
     private func readMailbox() {
-        for message in control.mailbox.takeAll() {
+        let messages = control.mailbox.takeAll()
+        consensus.noteArrival(at: SystemClock.rawTime)
+        for message in messages {
             switch message {
             case .input(let input):
                 if case .retire = input { isRetiring = true }

@@ -147,7 +147,7 @@ struct BackupChoice {
                 return try fetch()
             }
             let cut = ClusterHistory.BackupCut(
-                unixMilliseconds: time, clock: BatchClock(of: backup, at: time, listing), listing: listing,
+                unixMilliseconds: backup.logDate(of: time), listing: listing,
                 isAfterSnapshots: time > backup.fromUnixMilliseconds,
                 endsEarly: backup.untilUnixMilliseconds < time, takesLateWrites: !point.lacks.isEmpty)
             try history.add(

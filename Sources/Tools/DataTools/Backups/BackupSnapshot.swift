@@ -25,9 +25,6 @@ struct BackupSnapshot: SnapshotSource {
         var keys = StrongKeys()
     }
 
-    /// A keyspace follows a step back of this size gradually, and does not record it.
-    private static let steeredMillisecondsMax: Int64 = 1000
-
     var name: String { "the backup" }
     var description: SnapshotDescription { renewed.description }
 
@@ -80,44 +77,17 @@ struct BackupSnapshot: SnapshotSource {
         throws
         -> [UInt8]?
     {
+        let time = point.sources.map { $0.logDate(of: point.unixMilliseconds) }.max() ?? point.unixMilliseconds
         for copy in copies {
-            let (time, endIndex) = cut(of: point, in: copy)
             let period = copy.periodWithKeys
             let start = period?.lowerBound ?? .min
             if !entry.holdsKeys, start >= time { return nil }
             let inPeriod = min(time, period?.upperBound ?? .max)
-            if start < .max, let state = try copy.state(inBackupAt: max(inPeriod, start + 1), before: endIndex) {
+            if start < .max, let state = try copy.state(inBackupAt: max(inPeriod, start + 1)) {
                 return state
             }
         }
         return nil
-    }
-
-    /// The date that the log of a keyspace gives to `point`, and an entry that is certainly later.
-    ///
-    /// The log follows a step of the clocks at once, and the time of the backups only after a while, in which they
-    /// record the step as the lead of the clocks.
-    private static func cut(of point: RestorePoint, in copy: KeyspaceHistory) -> (time: Int64, endIndex: Int) {
-        let time = point.unixMilliseconds
-        let recorded = copy.clockSteps
-        let margin = steeredMillisecondsMax
-        for step in point.clockSteps.sorted(by: { $0.unixMilliseconds.lowerBound < $1.unixMilliseconds.lowerBound }) {
-            let date = time + step.formerLeadMilliseconds
-            let entry = recorded.last { entry in
-                let stepTime = entry.fromUnixMilliseconds - step.formerLeadMilliseconds
-                return abs(entry.milliseconds - step.milliseconds) < min(margin, abs(step.milliseconds) / 2)
-                    && step.unixMilliseconds.overlaps(stepTime - margin...stepTime + margin)
-            }
-            guard let entry else { continue }
-            return date <= entry.fromUnixMilliseconds ? (date, entry.index) : (date + entry.milliseconds, .max)
-        }
-        let leads = point.sources.compactMap { $0.scope(at: time)?.clockLeadMilliseconds }.sorted()
-        let lead = leads.dropFirst(leads.count / 2).first ?? 0
-        // A log that has not recorded a step back still has the former dates.
-        let isRecorded = recorded.contains {
-            $0.milliseconds < 0 && $0.fromUnixMilliseconds > time + lead - BackupClock.probationMilliseconds.alone
-        }
-        return (lead >= -margin || isRecorded ? time + lead : time, .max)
     }
 
     /// The partition's CRDT keys with new stamps, plus its strong keys. Strong keys keep their stamps, because a key's

@@ -210,7 +210,9 @@ final class SeparatedSnapshot: SnapshotSource {
         let createdMilliseconds = try description.header.createdUnixMilliseconds
         for (keyspace, cells) in zip(keyspaces, cells) {
             let state = StateExport.ofOneMoment(cells.bytes.view, latestStamp, partition: 0)
-            let chunk = state.withView { KeyspaceState.snapshot(ofState: $0, timeMilliseconds: createdMilliseconds) }
+            let chunk = state.withView {
+                KeyspaceState.snapshot(ofState: $0, at: KeyspaceTime(milliseconds: createdMilliseconds))
+            }
             try StrongFolder.writeRestored(
                 keyspace.id, label: keyspace.definition.encoded,
                 chunks: [chunk], in: directory,

@@ -16,7 +16,6 @@ final class ClusterHistory {
     /// that is dated before that time, even earlier batches that have a later date because the clock was set back.
     struct BackupCut {
         let unixMilliseconds: Int64
-        let clock: BatchClock
         let listing: BackupListing
         let isAfterSnapshots: Bool
         /// The files end before the requested time. They can add writes to a partition, but cannot be its only source.

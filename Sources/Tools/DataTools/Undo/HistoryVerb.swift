@@ -128,13 +128,13 @@ public enum HistoryVerb {
         let history = KeyHistory(key, state.partition, show: show)
         try keyspace.forEachFrame { (frame) throws(ReplayFailure) in
             func apply() throws(ReplayFailure) {
-                try state.replay(frame.header, frame.records, timeMilliseconds: frame.timeMilliseconds, context)
+                try state.replay(frame.header, frame.records, at: frame.time, context)
             }
             if frame.isInSnapshot { return try apply() }
-            history.showSnapshotOnce(at: state.timeMilliseconds)
+            history.showSnapshotOnce(at: state.time.milliseconds)
             try history.observe(frame.header, frame.records, at: frame.unixMilliseconds, apply)
         }
-        withExtendedLifetime(state) { history.showSnapshotOnce(at: state.timeMilliseconds) }
+        withExtendedLifetime(state) { history.showSnapshotOnce(at: state.time.milliseconds) }
     }
 }
 

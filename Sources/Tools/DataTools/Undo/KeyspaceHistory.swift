@@ -59,10 +59,10 @@ struct KeyspaceHistory {
     /// because a recovery may continue a shorter log.
     func progress() throws -> (timeMilliseconds: Int64, commit: Int) {
         var time: Int64?
-        folder.forEachEntry { payload, _ in time = payload.withView { try? KeyspaceEntry($0).timeMilliseconds } ?? time
+        folder.forEachEntry { payload, _ in time = payload.withView { try? KeyspaceEntry($0).time.milliseconds } ?? time
         }
         var context = ExecutionContext(random: SeededRandom(seed: 1))
-        return (try time ?? loadSnapshot(&context).timeMilliseconds, folder.commit)
+        return (try time ?? loadSnapshot(&context).time.milliseconds, folder.commit)
     }
 
     /// Waits a moment for the commit of the log's last entries, because the write to undo may be milliseconds old.
@@ -106,7 +106,7 @@ struct KeyspaceHistory {
         let index: Int
         let unixMilliseconds: Int64
         /// The log's time, by which keys expire.
-        let timeMilliseconds: Int64
+        let time: KeyspaceTime
         /// The frame was written while the snapshot was taken, which may contain its effects.
         let isInSnapshot: Bool
     }
@@ -123,8 +123,8 @@ struct KeyspaceHistory {
                         try body(
                             Frame(
                                 header: header, records: records, index: index,
-                                unixMilliseconds: entry.timeMilliseconds - entry.offsetMilliseconds,
-                                timeMilliseconds: entry.timeMilliseconds,
+                                unixMilliseconds: entry.date.milliseconds,
+                                time: entry.time,
                                 isInSnapshot: index <= snapshotEnd))
                     }
                 }
@@ -143,7 +143,7 @@ struct KeyspaceHistory {
         folder.forEachEntry { payload, _ in
             payload.withView { payload in
                 guard let entry = try? KeyspaceEntry(payload) else { return }
-                let time = entry.timeMilliseconds - entry.offsetMilliseconds
+                let time = entry.date.milliseconds
                 if entry.conversion.holdsKeys { start = start ?? (isFirst ? .min : time) }
                 if entry.conversion.phase == .returned { end = end ?? time }
                 isConverted = isConverted || entry.conversion.attempt > 0
@@ -176,46 +176,26 @@ struct KeyspaceHistory {
         folder.forEachEntry { payload, index in
             payload.withView { payload in
                 guard let entry = try? KeyspaceEntry(payload) else { return }
-                body(index, entry.timeMilliseconds - entry.offsetMilliseconds, entry.offsetMilliseconds)
+                body(index, entry.date.milliseconds, entry.offsetMilliseconds)
             }
         }
-    }
-
-    /// An entry that changes the offset to Unix time, as the first one after a step of the clocks does.
-    struct ClockStep {
-        let index: Int
-        /// The date of the entry by the clocks before the step.
-        let fromUnixMilliseconds: Int64
-        let milliseconds: Int64
-    }
-
-    var clockSteps: [ClockStep] {
-        var formerOffset: Int64?
-        var steps: [ClockStep] = []
-        forEachDate { index, date, offset in
-            let step = (exchange(&formerOffset, with: offset) ?? offset) - offset
-            if step != 0 {
-                steps.append(ClockStep(index: index, fromUnixMilliseconds: date - step, milliseconds: step))
-            }
-        }
-        return steps
     }
 
     /// Whether the entry with `firstIndex`, or a later one, is dated well before this time.
     func returns(before time: Int64, from firstIndex: Int) -> Bool {
         var isFound = false
         forEachDate { index, date, _ in
-            if index >= firstIndex, date < time - BackupClock.precisionMilliseconds { isFound = true }
+            if index >= firstIndex, date < time - ClockLead.precisionMilliseconds { isFound = true }
         }
         return isFound
     }
 
-    /// As `state(at:)`, but up to the last entry before the time and before `endIndex`: see `ClusterHistory.BackupCut`.
+    /// As `state(at:)`, but up to the last entry before the time: see `ClusterHistory.BackupCut`.
     /// That entry may have no frame, like the one after a step of the clocks.
-    func state(inBackupAt time: Int64, before endIndex: Int = .max) throws -> [UInt8]? {
+    func state(inBackupAt time: Int64) throws -> [UInt8]? {
         let history = starting(before: time)
         var lastIndex: Int?
-        history.forEachDate { index, date, _ in if date < time, index < endIndex { lastIndex = index } }
+        history.forEachDate { index, date, _ in if date < time { lastIndex = index } }
         return try history.state(at: UndoMoment(end: PastEnd(unixMilliseconds: time)), through: lastIndex) { _ in }
     }
 
@@ -228,7 +208,8 @@ struct KeyspaceHistory {
         let state = try loadSnapshot(context)
         let stamp = moment.strongFrames[id]
         let time = moment.end.unixMilliseconds
-        var isReachable = stamp != nil || lastIndex != nil || state.timeMilliseconds - state.offsetMilliseconds < time
+        let start = state.time.unixTime(offsetMilliseconds: state.offsetMilliseconds)
+        var isReachable = stamp != nil || lastIndex != nil || start.milliseconds < time
         var hasPassed = false
         try forEachFrame { (frame) throws(ReplayFailure) in
             // Unix time can go backwards within a log, so all frames after the first excluded one are excluded too.
@@ -238,7 +219,7 @@ struct KeyspaceHistory {
                 if frame.isInSnapshot { isReachable = false }
                 return leftOut(frame)
             }
-            try state.replay(frame.header, frame.records, timeMilliseconds: frame.timeMilliseconds, context)
+            try state.replay(frame.header, frame.records, at: frame.time, context)
         }
         guard isReachable else { return nil }
         var offset = state.offsetMilliseconds

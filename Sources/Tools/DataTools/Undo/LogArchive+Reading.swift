@@ -20,21 +20,19 @@ extension LogArchive {
         return "\(path) reaches back to \(TimeText.utc(reach, now: SystemClock.wallMilliseconds))"
     }
 
-    /// The log position after the last batch that was written before the backup's `cut`, and the lead of the clock that
-    /// dated it. Nil if there is no such batch.
-    func lastBatch(before cut: ClusterHistory.BackupCut) throws -> (end: UInt64, clockLeadMilliseconds: Int64)? {
-        var last: (end: UInt64, clockLeadMilliseconds: Int64)?
+    /// The log position after the last batch that was written before the backup's `cut`; nil if there is no such batch.
+    func position(of cut: ClusterHistory.BackupCut) throws -> UInt64? {
+        var last: UInt64?
         for index in segments.indices.reversed() where last == nil {
             let path = segments[index].path
             try forEachBatch(inSegmentAt: index) { batch in
                 guard cut.listing.contains(path, at: batch.fileOffset) else { return }
-                let lead = cut.clock.leadMilliseconds(showing: batch.unixMilliseconds)
-                let time = batch.unixMilliseconds &- lead
+                let time = batch.unixMilliseconds
                 if time < cut.unixMilliseconds
                     || cut.isAfterSnapshots
                         && cut.listing.isPostdated(time, in: path, at: batch.fileOffset)
                 {
-                    last = (batch.end, lead)
+                    last = batch.end
                 }
             }
         }

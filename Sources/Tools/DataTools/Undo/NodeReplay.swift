@@ -37,13 +37,10 @@ final class NodeReplay {
     /// Nil if the log begins after `end`. `shareBytes` is the amount of snapshot and log replayed at a time.
     init?(_ source: ClusterHistory.Source, end: PastEnd, keys: KeySelection, shareBytes: Int, tool: Tool) throws {
         let archive = source.archive
-        let lastEarlier = try source.cut.flatMap(archive.lastBatch)
+        let cutPosition = try source.cut.flatMap(archive.position)
         let end =
             source.cut.map {
-                PastEnd(
-                    unixMilliseconds: $0.unixMilliseconds
-                        + (lastEarlier?.clockLeadMilliseconds ?? $0.clock.leadMilliseconds),
-                    lateWrites: $0.takesLateWrites ? .separable : .own)
+                PastEnd(unixMilliseconds: $0.unixMilliseconds, lateWrites: $0.takesLateWrites ? .separable : .own)
             }
             ?? end
         let earlier = archive.starts.prefix {
@@ -59,9 +56,9 @@ final class NodeReplay {
         start = found.start
         snapshot = found.snapshot
         // Log written during the snapshot's scan belongs to it, even if the clock was set back.
-        floorPosition = max(start.walk.upperBound, lastEarlier?.end ?? 0)
+        floorPosition = max(start.walk.upperBound, cutPosition ?? 0)
         let logEnd =
-            lastEarlier?.end ?? archive.starts.dropFirst(earlier.count).first?.walk.upperBound
+            cutPosition ?? archive.starts.dropFirst(earlier.count).first?.walk.upperBound
             ?? archive.segments.last?.header.position ?? 0
         let bytes = start.uncompressedBytes + max(Int(logEnd) - Int(start.walk.lowerBound), 0)
         partitionsPerShare = (Slots.partitionCount - 1) / (bytes / shareBytes + 1) + 1
@@ -117,7 +114,7 @@ final class NodeReplay {
                 later[$0.partition].note($0.stamp, $1, of: keys)
                 if end.frames[$0.partition] == nil, later[$0.partition].concernsSelection { isCutByTime = true }
             }
-            if isCutByTime, time < end.unixMilliseconds - BackupClock.precisionMilliseconds { isTimeRepeated = true }
+            if isCutByTime, time < end.unixMilliseconds - ClockLead.precisionMilliseconds { isTimeRepeated = true }
         }
         do {
             if let spool {

@@ -53,7 +53,7 @@ public enum ServiceUnit {
         Description=a2, a Redis-compatible database
         Documentation=man:a2-serve(8) man:a2.toml(5)
         Wants=network-online.target
-        After=network-online.target
+        After=network-online.target time-sync.target
 
         [Service]
         Type=notify

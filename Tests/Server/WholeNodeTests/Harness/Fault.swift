@@ -49,18 +49,25 @@ enum Fault: CaseIterable, Sendable {
     case fullProcess
     /// A clock is wrong by seconds (`clockStep`), a day ahead (`clockLeap`), or an hour behind (`clockBehind`).
     case clockStep, clockLeap, clockBehind
+    /// NTP moves a machine's wall clock and monotonic clock away and back.
+    case clockSlew
+    /// A node starts with a clock that is an hour off.
+    case clockBoot
+    /// All clocks are wrong by the same seconds.
+    case allClocks
     /// See `SimulatedCluster+Operations`.
     case flush, undo, setting, rotation, upgrade
 
     static let orderly: [Fault] = [.restart, .snapshot, .changeOwner, .reweigh, .join, .leave] + operations
     static let operations: [Fault] = [.flush, .undo, .setting, .rotation, .upgrade]
-    static let clocks: [Fault] = [.clockStep, .clockLeap, .clockBehind]
+    static let clocks: [Fault] = [.clockStep, .clockLeap, .clockBehind, .clockSlew]
     /// The faults that end with the loss of a disk, or of its recent contents.
     static let diskLosses: [Fault] = [
         .replace, .olderCopy, .rollback, .replaceInTurn, .leaveBesideJoiner, .damagedFile,
     ]
     /// Each of these faults is the most that the guarantees tolerate, so no other fault overlaps them.
-    static let exclusive: [Fault] = [.blackout, .expel, .liveExpel, .clone, .moveDirectory, .poison] + diskLosses
+    static let exclusive: [Fault] =
+        [.blackout, .expel, .liveExpel, .clone, .moveDirectory, .poison, .clockBoot, .allClocks] + diskLosses
     /// The faults that may happen during another fault.
     static let transient = allCases.filter { !(orderly + exclusive + [.interruptedLeave, .lose]).contains($0) }
     /// The faults that leave a node running, but make it a worse choice for clients than its peers.
@@ -79,8 +86,8 @@ enum Fault: CaseIterable, Sendable {
             .lossyLink, .narrowLink, .lossyNode, .lateMessages, .undialable:
             []
         case .stalledDisk, .slowDisk, .fullDisk: [.disk]
-        case .clockStep: [.clock]
-        // A node that starts with its clock far ahead needs an operator: see Clocks in a2-replication(7).
+        case .clockStep, .clockSlew: [.clock]
+        // A node that starts with its clock far ahead, and hears no peer, needs an operator: see Clocks in a2-replication(7).
         case .clockLeap, .clockBehind: [.clock, .process]
         default: [.process]
         }
@@ -168,6 +175,9 @@ extension SimulatedCluster {
         case .stalledDisk, .slowDisk, .fullDisk, .noDescriptors:
             disturbDisk(of: node, with: fault, milliseconds: milliseconds)
         case .clockStep, .clockLeap, .clockBehind: disturbClock(of: node, with: fault, milliseconds: milliseconds)
+        case .clockSlew: slewClock(of: node, milliseconds: milliseconds)
+        case .clockBoot: bootWithWrongClock(node, milliseconds: milliseconds)
+        case .allClocks: setAllClocks(milliseconds: milliseconds)
         case .flush: flush(at: node)
         case .undo: undoDeletion(at: node)
         case .setting: changeSetting(at: node)

@@ -27,7 +27,8 @@ extension Scenario {
         (.quorum, [.lossyNode]), (.linearizable, []), (.sessions(.local), []), (.ledger, []),
         (.readiness, Fault.halfFailures), (.queue(.local), []), (.counters, [.olderCopy, .rollback]),
         (.accounts(.local), []), (.visibility, [.split, .overlappingSplit, .regionIsolation, .regionLoss]),
-        (.leases, Fault.clocks), (.search(.local), []), (.watch, []), (.quotas, []), (.conversions, []), (.mixed, []),
+        (.leases, Fault.clocks + [.clockBoot, .allClocks]), (.search(.local), []), (.watch, []), (.quotas, []),
+        (.conversions, []), (.mixed, []),
         (.bulk, []), (.migration, []), (.backups, []), (.cache, delays), (.logouts, delays),
     ]
     private static let delays: [Fault] = [.isolation, .split, .slowLink, .lateMessages]

@@ -154,8 +154,6 @@ extension SimulatedCluster {
         if layout.evictionPolicy != nil, hasMigration {
             explained.formUnion(["move-unfinished", .sourceLost])
         }
-        // Backups with a wrong date restore no recent time, for up to ten minutes.
-        if guarantees.hasMisdatedBackups { explained.insert("backup-incomplete") }
         // This finding stays for five minutes.
         if members.contains(where: { $0.forksOfClones > 0 }) { explained.insert("history-forked") }
         if members.contains(where: { $0.hasLogged("the previous process crashed") }) {

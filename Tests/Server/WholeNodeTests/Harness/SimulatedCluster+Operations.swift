@@ -130,7 +130,7 @@ extension SimulatedCluster {
             finalChecks.append { [self] in
                 let names = ask(members[0], reads)
                 guard names.map(\.text) != keys else { return }
-                let isMisdated = guarantees.unreportedClockErrorMilliseconds(at: time, hasStrongKeys: false) > 0
+                let isMisdated = guarantees.unreportedClockErrorMilliseconds(at: time) > 0
                 require(
                     isMisdated ? .inexactTime : guarantees.excuse(forLossOf: writes),
                     for: "undo has restored \(names.map(\.leaves))")

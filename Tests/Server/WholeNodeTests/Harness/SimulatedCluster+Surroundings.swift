@@ -149,15 +149,47 @@ extension SimulatedCluster {
             node.machine.wallOffsetMilliseconds -= error
         }
         guard abs(error) > 60_000 else { return lastUntilCorrected() }
-        // Of two nodes that disagree, the one whose clock is ahead stops writing.
-        let stopped = error < 0 && members.count < 3 ? members : [node]
-        allowingErrors(["ahead of this node's clock", "this node's clock", "timestamps"], on: members) {
-            disturbing(.outage, stopped) {
+        allowingErrors(Self.clockErrorTexts, on: members) {
+            // A slow clock is corrected by those of the peers.
+            if error < 0, members.count > 1 { return lastUntilCorrected() }
+            disturbing(.outage, [node]) {
                 lastUntilCorrected()
-                // No peer is left to confirm the correction, so the node asks for a restart.
-                if members.count == 1, nodes.count > 1 { restart(node) }
             }
         }
+    }
+
+    private static let clockErrorTexts = ["this node's clock", "timestamps"]
+
+    func slewClock(of node: SimulatedNode, milliseconds: Int) {
+        let error = pick([-1, 1]) * Int64(milliseconds) / (2 * SimMachine.slewDivisor)
+        guarantees.clockErrors.append((node.id, nowMilliseconds...nowMilliseconds + Int64(milliseconds), error))
+        for amount in [error, -error] { slew(node, milliseconds: amount) }
+    }
+
+    func bootWithWrongClock(_ node: SimulatedNode, milliseconds: Int) {
+        // A single node follows its clock, as Redis does.
+        let error: Int64 = members.count > 1 ? pick([-3_600_000, 3_600_000]) : pick([-3000, 3000])
+        let start = nowMilliseconds
+        allowingErrors(Self.clockErrorTexts, on: members) {
+            disturbing(.outage, [node]) {
+                stop(node)
+                node.machine.wallOffsetMilliseconds += error
+                self.start(node)
+                lasting(milliseconds: milliseconds)
+                node.machine.wallOffsetMilliseconds -= error
+                guarantees.clockErrors.append((node.id, start...nowMilliseconds, error))
+            }
+        }
+    }
+
+    func setAllClocks(milliseconds: Int) {
+        let error = Int64(random(below: 6001)) - 3000
+        let period = nowMilliseconds...nowMilliseconds + Int64(milliseconds)
+        let machines = nodes.map(\.machine)
+        guarantees.clockErrors += nodes.map { ($0.id, period, error) }
+        for machine in machines { machine.wallOffsetMilliseconds += error }
+        lasting(milliseconds: milliseconds)
+        for machine in machines { machine.wallOffsetMilliseconds -= error }
     }
 
     // MARK: Memory

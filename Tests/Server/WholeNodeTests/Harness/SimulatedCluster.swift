@@ -282,7 +282,6 @@ final class SimulatedCluster {
         checkPeakMemory(of: node)
         node.startMilliseconds = nowMilliseconds
         node.returnMilliseconds = nowMilliseconds
-        if members.count < 3 { guarantees.startsWithoutThirdClock.append(nowMilliseconds) }
         let process = SimProcess(on: node.machine, mutations: mutations) { [self] in
             do {
                 let flags = try ParsedArguments(.serve, arguments(of: node)).options
@@ -308,7 +307,9 @@ final class SimulatedCluster {
             if line.contains("again: writes are accepted") { node.returnMilliseconds = nowMilliseconds }
             expect(
                 !["impossible", "malformed"].contains(where: line.contains), "node \(node.id) rejects a peer: \(line)")
-            if line.contains("check the clocks"), guarantees.clockErrors.isEmpty, !expectedErrors.contains("clock") {
+            if line.contains("synchronize the clocks"), guarantees.clockErrors.isEmpty,
+                !expectedErrors.contains("clock")
+            {
                 fail("every clock is right, but node \(node.id) logs \(line)")
             }
             guard line.hasPrefix("<3>") else { return }

@@ -51,8 +51,7 @@ enum Excuse: String, CaseIterable, Sendable {
             "With the default, everysec, the node can lose its last two seconds of writes, except those that had reached a peer."
         case .unsentWrites: "Writes that had reached a peer are kept, and the replacement fetches them."
         case .inexactTime:
-            "The time is as exact as the clocks agree; the restore reports a difference of more than 50 ms. "
-                + "Strong keys follow a clock that was set within 20 seconds, and the restore does not report that."
+            "The cluster's time is the median of the clocks that a node has heard, so it is right while most of them are"
         case .unknownSigner: "If no earlier backup knows the keys of the successors, a restore asks for"
         case .lackingBackup:
             "If the backup of a member ends earlier, the list names that member and that time, and its later writes are restored only if they had reached another node."

@@ -31,8 +31,6 @@ struct Guarantees {
     var bursts: [(node: Int, period: ClosedRange<Int64>)] = []
     /// The periods from a node's start on an older state of its disk until it was ready.
     var olderStates: [(node: Int, period: ClosedRange<Int64>)] = []
-    /// The times at which a process started in a cluster of only one or two members.
-    var startsWithoutThirdClock: [Int64] = []
     /// Whether a node has loaded its data in a hurried replacement or leave, in which the operator takes each step as
     /// soon as a2 allows it.
     var hasReplacedInHurry = false
@@ -366,22 +364,11 @@ struct Guarantees {
         layout.hasSecret && (hasReplacedInHurry || hasReplacedAllSurvivors) ? .unknownSigner : nil
     }
 
-    /// Whether backups may have wrong times. With fewer than three clocks, a process dates its backups for ten minutes
-    /// by the time that it read in its first seconds.
-    var hasMisdatedBackups: Bool {
-        clockErrors.contains { error in
-            abs(error.milliseconds) > 45 && startsWithoutThirdClock.contains { error.period.overlaps($0...$0 + 3000) }
-        }
-    }
-
     /// How far a restore to `time` may be off because of wrong clocks, beyond what it reports.
-    func unreportedClockErrorMilliseconds(at time: Int64, hasStrongKeys: Bool) -> Int64 {
+    func unreportedClockErrorMilliseconds(at time: Int64) -> Int64 {
         clockErrors.map { error in
             let reach = abs(error.milliseconds)
-            // A keyspace's time corrects the last second of an error at a twentieth of the clocks' speed, so the error
-            // lasts longer for strong keys.
-            let end = error.period.upperBound + reach + (hasStrongKeys ? 20 * min(reach, 1000) : 0)
-            return (error.period.lowerBound - reach...end).contains(time) ? reach : 0
+            return (error.period.lowerBound - reach...error.period.upperBound + reach).contains(time) ? reach : 0
         }.max() ?? 0
     }
 

@@ -33,7 +33,6 @@ final class BackupWorkload: ClientWorkload {
     private var writtenOffTokens = 0
     private let keyFlag: String
     /// When every node had sent its first backup.
-    private let firstUnixMilliseconds: Int64
 
     private static let budget = 1_000_000
     private static let key = Array(String(repeating: "5", count: 64).utf8)
@@ -53,7 +52,6 @@ final class BackupWorkload: ClientWorkload {
         cluster.scheduleBackups(
             "--every \(cluster.pick(["9s", "1h"])) --keep \(cluster.pick(["12s", "1h"])) "
                 + (keyFlag.isEmpty ? "--unencrypted" : keyFlag))
-        firstUnixMilliseconds = cluster.unixMilliseconds
     }
 
     func clients(at node: SimulatedNode) -> [() -> Void] {
@@ -124,21 +122,16 @@ final class BackupWorkload: ClientWorkload {
     // MARK: The audit
 
     func audit() {
-        if !cluster.guarantees.hasMisdatedBackups { cluster.awaitBackup() }
+        cluster.awaitBackup()
         auditWriteOffs()
         for node in cluster.nodes {
             cluster.expect(!node.hasLogged("of this node is damaged"), "node \(node.id) has a damaged backup")
         }
         let present = cluster.store.copy()
         for store in copies.suffix(1) + [present] {
-            var periods = cluster.restorablePeriods(in: store).filter { $0.upperBound < cluster.unixMilliseconds }
-            // Misdated backups also offer times before the first backup, which are left out here.
-            if cluster.guarantees.hasMisdatedBackups {
-                periods = periods.filter { $0.upperBound >= firstUnixMilliseconds }
-                    .map { $0.clamped(to: firstUnixMilliseconds...$0.upperBound) }
-            }
+            let periods = cluster.restorablePeriods(in: store).filter { $0.upperBound < cluster.unixMilliseconds }
             cluster.expect(
-                !periods.isEmpty || store !== present || cluster.guarantees.hasMisdatedBackups,
+                !periods.isEmpty || store !== present,
                 "the store offers no time")
             guard let last = periods.last else { continue }
             let drops = dropMilliseconds.values.sorted().map {
@@ -164,7 +157,7 @@ final class BackupWorkload: ClientWorkload {
     private func auditWriteOffs() {
         let node = cluster.members[0]
         writtenOffTokens = Int(cluster.ask(node, "QUOTAGET backed-up DETAILS")["written-off"]?.integer ?? 0)
-        guard writtenOffTokens > 0, !cluster.guarantees.hasMisdatedBackups else { return }
+        guard writtenOffTokens > 0 else { return }
         cluster.pass(milliseconds: 5000)
         cluster.awaitBackup()
         let target = cluster.addSpareNode(mounting: cluster.store.copy())
@@ -176,8 +169,7 @@ final class BackupWorkload: ClientWorkload {
 
     private func compare(_ target: SimulatedNode, with report: JSONValue, at time: Int64) {
         let reported = Self.slackMilliseconds + (report["uncertainty-ms"]?.int64 ?? 0)
-        let hasKeyspace = cluster.layout.hasKeyspace
-        let slack = reported + cluster.guarantees.unreportedClockErrorMilliseconds(at: time, hasStrongKeys: hasKeyspace)
+        let slack = reported + cluster.guarantees.unreportedClockErrorMilliseconds(at: time)
         let lacking = (report["lacks"]?.listItems ?? []).map { Int($0["node-id"]?.int64 ?? 0) }
         /// Whether the restore must contain this write, unless `excuse(forMissing:)` gives a reason.
         func isDue(_ write: Write) -> Bool {

@@ -1,4 +1,4 @@
-/// A strong key whose TTL must follow the true time, whichever single clock is wrong.
+/// A strong key whose TTL must follow the true time, whichever clocks are wrong.
 import A2RESP
 import A2RESPClient
 
@@ -9,7 +9,7 @@ final class LeaseWorkload: ClientWorkload {
 
     /// Shorter than `Fault.clockBehind`, and longer than any run.
     private static let lengthMilliseconds: Int64 = 3_000_000
-    /// The clocks of the other voters are known only up to the delay of their messages.
+    /// The delay of a few entries, and the precision of the clocks.
     private static let errorMillisecondsMax: Int64 = 500
 
     init(on cluster: SimulatedCluster) {

@@ -176,18 +176,11 @@ final class ReadinessWorkload: ClientWorkload {
         }
     }
 
-    /// While nothing but a slow clock has gone wrong, a ready node is up to date, and no other node reports a lag.
+    /// While nothing but a clock has gone wrong, a ready node is up to date, and no node reports a lag.
     private func judgeInCalm(_ probe: Probe) {
         let start = probe.startMilliseconds - Self.calmLagMillisecondsMax
-        let faults = disturbances(since: start)
-        let slowClocks = cluster.guarantees.clockErrors.filter { $0.milliseconds < 0 }
-        guard
-            faults.allSatisfy({ fault in
-                slowClocks.contains { fault.nodes == [$0.node] && fault.startMilliseconds == $0.period.lowerBound }
-            })
-        else { return }
-        let isSlow = faults.contains { $0.nodes == [probe.node.id] }
-        if !isSlow, let lag = probe.peers.compactMap({ $0["lag-ms"]?.integer }).max() {
+        guard disturbances(since: start).isEmpty else { return }
+        if let lag = probe.peers.compactMap({ $0["lag-ms"]?.integer }).max() {
             cluster.expect(lag < Self.calmLagMillisecondsMax, "node \(probe.node.id) reports a false lag of \(lag) ms")
         }
         guard probe.isReady else { return }

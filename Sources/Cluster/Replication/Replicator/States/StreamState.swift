@@ -102,8 +102,6 @@ extension PeerLink {
         var stagedBase: StagedBase?
         /// The monotonic times at which the peer made and sent its last heartbeat that was not just a sign of life.
         var lastBeat: (madeMilliseconds: Int64, sentMilliseconds: Int64)?
-        /// See `ClusterReport.Peer.clockLeadMilliseconds`.
-        var clockLeadMilliseconds: Int64?
         /// The replicas that the peer's stable cut waits for; nil before its first heartbeat.
         var announcedCounted: [Replica]?
         /// The earliest monotonic time at which `askAboutLeads` may request another version report from this peer.
