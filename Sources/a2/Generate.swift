@@ -14,7 +14,7 @@ func generate(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
     let files: [GeneratedFile] =
         switch kind {
         case "unit": [("a2.service", try ServiceUnit.text(executable: ProcessFacts.executablePath, flags: []))]
-        case "dockerfile": [("Dockerfile", ContainerFiles.dockerfile(for: .linked))]
+        case "dockerfile": [("Dockerfile", ContainerFiles.dockerfile)]
         case "compose": [("compose.yaml", ContainerFiles.compose)]
         case "kubernetes":
             [
@@ -41,7 +41,6 @@ func generate(_ arguments: ParsedArguments) throws(UsageError) -> Int32 {
     }
     do throws(SystemError) {
         for file in files { try Files.create("\(directory)/\(file.path)", Array(file.text.utf8), permissions: 0o644) }
-        if kind == "debian" { try DebianPackage.finish(tree: directory, files) }
         return ExitStatus.success
     } catch {
         Terminal.printError("a2: \(error)\n")

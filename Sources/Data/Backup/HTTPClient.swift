@@ -34,7 +34,8 @@ final class HTTPClient {
 
     init() throws {
         guard let handle = a2_http_open() else {
-            throw BackupFailure.refused("S3 needs libcurl 7.88 or later: install the package libcurl4")
+            throw BackupFailure.refused(
+                "S3 needs libcurl 7.88 or later: install the package libcurl4, or libcurl in an RPM system")
         }
         self.handle = handle
     }

@@ -1,6 +1,6 @@
 """An emulated arm64 node beside nodes of this machine: arm64.py BINARY NAME.
 
-A2_ARM64_BINARY is the script that .ci/build-arm64 writes."""
+A2_ARM64_BINARY is the script that .ci/portable writes."""
 import os
 from forwarding import conversations, replay
 from nodes import Cluster, Node, info, run, until

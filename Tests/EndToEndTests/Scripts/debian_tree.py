@@ -1,4 +1,4 @@
-"""A minimal Debian with a2's libraries, for the tests of the image and of the unit. They need no image registry."""
+"""A minimal Debian with the packages of the image, for the tests of the image and of the unit. They need no image registry."""
 import contextlib, os, re, shutil, subprocess, sys, tempfile
 from nodes import BINARY, a2
 
@@ -55,9 +55,10 @@ def base_tree():
     return CACHE
 
 
-def swift_libraries():
-    """The paths of those that a debug build needs, and a release does not."""
-    return re.findall(r"=> (\S*/swift/\S+)", sh(f"ldd {BINARY}"))
+def shared_libraries():
+    """The paths of those that a debug build needs, and the portable binary does not."""
+    paths = re.findall(r"=> (/\S+)/(?!lib[cm]\.so)(\S+) ", sh(f"ldd {BINARY}"))
+    return [os.path.join(os.path.realpath(folder), name) for folder, name in paths]
 
 
 def run_isolated(script, test):

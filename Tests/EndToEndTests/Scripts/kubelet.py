@@ -1,6 +1,6 @@
 """A Kubernetes of one machine, in the namespaces of `debian_tree.run_isolated`. It changes no setting of the host."""
 import json, os, resource, subprocess
-from debian_tree import base_tree, sh, skip, swift_libraries
+from debian_tree import base_tree, sh, skip, shared_libraries
 from nodes import BINARY, Process, until, write
 
 BRIDGE = "10.88.0.1"
@@ -36,7 +36,7 @@ def build_images():
     podman = "podman --cgroup-manager cgroupfs --events-backend none --storage-driver overlay"
     limits = {"nofile": resource.RLIMIT_NOFILE, "nproc": resource.RLIMIT_NPROC}
     ulimits = " ".join("--ulimit {0}={1}:{1}".format(name, resource.getrlimit(kind)[1]) for name, kind in limits.items())
-    libraries = " ".join(path[1:] for path in swift_libraries())
+    libraries = " ".join(path[1:] for path in shared_libraries())
     sh(f"""tar -cf base.tar -C {base_tree()} . && {f"tar -rhf base.tar -C / {libraries}" if libraries else "true"}
         {podman} import base.tar $({BINARY} generate dockerfile | sed -n "s/^FROM //p")
         {BINARY} generate dockerfile --output image && strip -o image/a2 {BINARY}

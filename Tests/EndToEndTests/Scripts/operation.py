@@ -58,7 +58,7 @@ def monitoring_only():
     for kind in "dockerfile", "compose", "kubernetes":
         text = a2("generate " + kind).stdout
         settings = re.findall(r'A2_HTTP_COMMANDS(?:=|: "|, value: ")(\w+)', text)
-        assert settings == ["no"] * max(text.count("image: a2:"), 1), kind
+        assert settings == ["no"] * max(text.count("image: a2:") - text.count("entrypoint:"), 1), kind
     node = serving("--requirepass pass --http-commands no")
     assert [ask(node, path)[0] for path in ("/health", "/ready", "/metrics")] == [200] * 3
     for token in "pass", "wrong":
@@ -277,10 +277,10 @@ def system_records():
 def package():
     os.symlink(PAGES.parent / "LICENSE", "LICENSE")
     assert a2("generate debian --output tree").returncode == 0 and a2("generate debian --output tree").returncode == 1
-    assert {page.name.removesuffix(".gz") for page in pathlib.Path("tree/usr/share/man").glob("*/*")} == {page.name for page in PAGES.glob("*.[1-8]")}
+    assert {page.name for page in pathlib.Path("tree/usr/share/man").glob("*/*")} == {page.name for page in PAGES.glob("*.[1-8]")}
     assert "cannot read missing" in a2("generate debian --output other --license missing").stderr
     assert os.path.exists("tree/usr/share/doc/a2/copyright")
-    for line in "dpkg-deb --root-owner-group -Znone -b tree a2.deb", "dpkg-deb -x a2.deb root", "root/usr/bin/a2 serve --check-config --config root/etc/a2/a2.toml":
+    for line in "dpkg-deb --root-owner-group -Znone -b tree a2.deb", "dpkg-deb -x a2.deb root", BINARY + " serve --check-config --config root/etc/a2/a2.toml":
         subprocess.run(line.split(), check=True, stdout=subprocess.DEVNULL)
     known = a2("help serve").stdout
     spanning = a2("generate kubernetes --region us --regions eu,us --domain a2.test").stdout

@@ -1,13 +1,13 @@
 """Runs the generated unit in a Debian under systemd-nspawn: systemd_unit.py BINARY. Exits with 77 if this machine cannot."""
 import os, subprocess
-from debian_tree import base_tree, image_packages, require, run_isolated, sh, skip, swift_libraries
+from debian_tree import base_tree, image_packages, require, run_isolated, sh, skip, shared_libraries
 from nodes import BINARY, Process, until
 
 
 def boot():
     """Returns the process id of its systemd."""
     sh(f"""mount -t tmpfs none /run && cp -a {base_tree()} system && strip -o system/usr/bin/a2 {BINARY}
-        for library in {" ".join(swift_libraries())}; do cp --parents $library system; done
+        for library in {" ".join(shared_libraries())}; do cp --parents $library system; done
         chroot system sh -ec 'apt-get update; apt-get install -y --no-install-recommends systemd dbus procps {" ".join(image_packages())}'""")
     flags = "-D system --private-network --register=no --keep-unit --link-journal=no --console=pipe"
     trial = subprocess.run(f"systemd-nspawn {flags} true".split(), capture_output=True, text=True, stdin=subprocess.DEVNULL)

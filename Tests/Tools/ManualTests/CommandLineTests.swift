@@ -19,11 +19,11 @@ import Testing
         ["completions/a2.bash", "completions/_a2", "completions/a2.fish"]
         + ManualPages.generated.map { "man/" + $0 } + deployment.keys.sorted()
 
-    /// The Dockerfile is that for Debian 13 on every machine, and the unit is that of the package.
+    /// The Dockerfile and the Compose file build from the source, and the unit is that of the package.
     private static let deployment: [String: String] = {
         let files: [(path: String, text: String)] =
             HelmChart.files.map { ("chart/" + $0.path, $0.text) } + [
-                ("Dockerfile", ContainerFiles.dockerfile(for: .trixie)),
+                ("Dockerfile", ContainerFiles.sourceDockerfile), ("compose.yaml", ContainerFiles.sourceCompose),
                 ("a2.service", (try? ServiceUnit.text(executable: "/usr/bin/a2", flags: [])) ?? ""),
             ]
         return Dictionary(uniqueKeysWithValues: files.map { ("Sources/Tools/Deployment/" + $0.path, $0.text) })

@@ -19,17 +19,13 @@ extension Subcommand {
         ],
         description:
             "KIND is unit (systemd), dockerfile, compose (three regions), kubernetes, helm (a chart), dashboard (Grafana), "
-            + "alerts (Prometheus), debian (the file tree of a package with this binary) or proto (the gRPC "
+            + "alerts (Prometheus), debian (the file tree of a package, without the binary) or proto (the gRPC "
             + "services). A comment at the top of the file explains its use.",
         examples: [
             ("a2 generate compose > compose.yaml", "describe a cluster of three regions with TLS"),
             (
                 "a2 generate kubernetes --region us --regions eu,us,ap --domain a2.example.com",
                 "describe one region of three"
-            ),
-            (
-                "a2 generate debian --output tree && dpkg-deb --root-owner-group -b tree .",
-                "build a package from a binary linked with --static-swift-stdlib"
             ),
         ])
 }
