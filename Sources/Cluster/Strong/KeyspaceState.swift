@@ -259,6 +259,9 @@ public final class KeyspaceState {
         let frees = partition.pointee.freeAbandoned(bucketsMax: bucketsMax)
         // Index only while the sweep is allowed, because indexing can also find that a key has expired.
         let indexes = sweeps && maintainIndexes(context, bucketsMax: bucketsMax)
+        if sweeps, let node {
+            node.health.queues.look(in: partition, context: context) { node.process.steadyMilliseconds() }
+        }
         let compacts = partition.pointee.compact(stepsMax: bucketsMax)
         node?.memory.reportArena(partition)
         let prunes = partition.pointee.pruneOrderedNames()

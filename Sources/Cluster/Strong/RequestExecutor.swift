@@ -265,7 +265,7 @@ public final class RequestExecutor {
     ) {
         let session = client.session
         switch step {
-        case .refuse(let error): return executor.refuse(error, client.reply)
+        case .refuse(let error): return executor.refuse(error, client.reply, of: .init(command, session))
         case .beginWatch:
             guard let ballot = run.ballot, let state else { return executor.refuse(.noQuorum, client.reply) }
             state.watchCount += 1

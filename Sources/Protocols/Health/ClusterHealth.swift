@@ -3,7 +3,7 @@
 public struct ClusterHealth: Equatable, Sendable {
     /// The reports, ordered by the name of the node.
     public let nodes: [NodeHealth]
-    /// Causes before their symptoms, and otherwise the worst first.
+    /// Ordered by incident, the worst first, and each cause before its effects.
     public private(set) var findings: [Finding] = []
 
     /// Combines the answers of several nodes. Each answer has that node's own report first, and then the reports of its
@@ -31,8 +31,10 @@ public struct ClusterHealth: Equatable, Sendable {
             add(finding)
         }
         blameCommonEnd()
-        findings.sort { $0.rank < $1.rank }
+        findings = findings.groupedByCause()
     }
+
+    public var incidents: [Incident] { Incident.all(in: findings) }
 
     /// The remarks of all nodes, which report sharp changes of their load.
     public var remarks: [Finding] { nodes.flatMap(\.remarks) }
@@ -41,24 +43,24 @@ public struct ClusterHealth: Equatable, Sendable {
         "check the firewall, the interface and the MTU of that machine. Your task is to repair the network, and to remove no node"
 
     /// Each node blames its peer for a bad link. If several links are bad and all end at one node, adds a finding that
-    /// blames that node's network, and removes the findings whose advice would then mislead.
+    /// blames that node's network.
     private mutating func blameCommonEnd() {
         let symptoms = findings.filter(\.code.isOfPair)
         let links = Set(symptoms.flatMap { symptom in symptom.nodes.map { Set([$0, symptom.subject]) } })
         guard links.count >= 2, let name = links.reduce(links.first ?? [], { $0.intersection($1) }).first,
-            let node = node(named: name), !node.findings.contains(where: \.code.disturbsLinks),
+            let node = node(named: name), !node.findings.contains(where: \.disturbsLinks),
             // A node that is catching up is not blamed for a lag, which its fetching of missed writes explains. It is
             // still blamed for stalled links.
-            !node.has("catching-up") || symptoms.contains(where: { $0.code == "node-stalled" }),
+            !node.has(.catchingUp) || symptoms.contains(where: { $0.code == .nodeStalled }),
             // No blame is added for a node behind NAT, or if a clock is ahead, because each of these has a finding of
             // its own.
-            !symptoms.allSatisfy({ $0.code == "peer-port-closed" && $0.subject == name }),
+            !symptoms.allSatisfy({ $0.code == .peerPortClosed && $0.subject == name }),
             !findings.contains(where: { $0.code == "clock-ahead" }),
             let worst = symptoms.min(by: { $0.severity.rank < $1.severity.rank })
         else { return }
         let others = Set(links.joined()).subtracting([name]).sorted()
         let peers = others.count > 3 ? "\(others.count) peers" : others.joined(separator: " and ")
-        let cannotDial = symptoms.allSatisfy { $0.code == "peer-port-closed" }
+        let cannotDial = symptoms.allSatisfy { $0.code == .peerPortClosed }
         var blame = Finding(
             .networkOfNode, worst.severity, node: name,
             evidence: cannotDial
@@ -66,9 +68,7 @@ public struct ClusterHealth: Equatable, Sendable {
                 : "its links with \(peers) are in trouble, and no other link is",
             nextStep: cannotDial ? "let that machine connect to the peer ports of the others" : Self.interfaceAdvice)
         blame.sinceUnixMilliseconds = symptoms.map(\.sinceUnixMilliseconds).min() ?? 0
-        findings.removeAll { $0.code == "peer-port-closed" && $0.subject != name }
-        // The advice of "catching-up" is to wait, which would not help here.
-        findings.removeAll { $0.code == "catching-up" }
+        findings.removeAll { $0.code == .peerPortClosed && $0.subject != name }
         findings.insert(blame, at: 0)
     }
 

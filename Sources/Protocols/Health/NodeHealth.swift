@@ -93,6 +93,7 @@ public struct NodeHealth: Equatable, Sendable {
             finding.sinceUnixMilliseconds = since
             finding.isShared = flags & 1 != 0
             if flags & 2 != 0 { finding.key = field().array }
+            finding.replaceFormerCode()
             findings.append(finding)
         }
         for _ in 0..<count(atMost: Self.entriesMax) {

@@ -44,11 +44,24 @@ extension Finding {
         sinceUnixMilliseconds = NodeHealth.bounded(time: fields["since-ms"]?.integer ?? 0)
         key = fields["key"]?.bytes
         isShared = fields["shared"]?.integer == 1
+        replaceFormerCode()
     }
 
     /// "hot-key on eu for 12 s: one key has 76% of 9000 uses a second: cart:7".
     public func summary(nowUnixMilliseconds now: Int64) -> String {
         let age = sinceUnixMilliseconds == 0 ? "" : " for " + String(roughMilliseconds: now - sinceUnixMilliseconds)
         return "\(code) on \(place)\(age): \(evidence)" + (key.map { ": " + Quoting.word($0) } ?? "")
+    }
+}
+
+extension Incident {
+    /// The severity and the cause, and then a line for each effect.
+    public func lines(nowUnixMilliseconds now: Int64) -> (head: String, effects: [String]) {
+        let effectsMax = 6
+        let rest = effects.count > effectsMax ? ["and \(effects.count - effectsMax) more"] : []
+        return (
+            "\(severity.rawValue): \(cause.summary(nowUnixMilliseconds: now))",
+            effects.prefix(effectsMax).map { $0.summary(nowUnixMilliseconds: now) } + rest
+        )
     }
 }

@@ -53,7 +53,7 @@ extension Subcommand {
             + "every member covers it. If a member is dead, or has sent nothing for some shipments, the others must have "
             + "every partition and every strong keyspace between them, and list names that member.",
         "A node never keeps its log for the sake of the store. If it has to drop log that it has not sent, it "
-            + "reports the finding backup-gap and sends a new full backup. Only the folder of a dropped keyspace waits "
+            + "reports the finding backup-incomplete and sends a new full backup. Only the folder of a dropped keyspace waits "
             + "for the next shipment, unless the disk is short of space.",
         "Backups are dated by the majority of the nodes' clocks, and a clock that jumps is ignored for ten minutes. A "
             + "backup expires when it is older than --keep, both by that time and by the running time that later backups "

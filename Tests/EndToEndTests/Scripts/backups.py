@@ -1,5 +1,5 @@
 """`a2 backup`, with a directory and with SeaweedFS as the store: backups.py BINARY NAME."""
-import glob, gzip, hmac, http.server, json, os, pathlib, resource, shutil, signal, subprocess, threading, time, urllib.parse, urllib.request
+import glob, gzip, hmac, http.server, json, os, pathlib, re, resource, shutil, signal, subprocess, threading, time, urllib.parse, urllib.request
 from fleet import spread_cluster, tool
 from machines import machine
 from nodes import BINARY, Cluster, Node, Process, a2, free_port, info, pause, run, until, write
@@ -221,9 +221,9 @@ def outage():
     inside = moment()
     node.call("SAVE")
     until(lambda: not os.path.exists("data1/log/00000001.a2l"))
-    until(lambda: "backup-behind" in str(node.call("A2.HEALTH")), pause_seconds=0.5)
+    until(lambda: "has completed no backup" in str(node.call("A2.HEALTH")), pause_seconds=0.5)
     os.remove(store), os.rename("away", store)
-    until(lambda: "backup-gap" in str(node.call("A2.HEALTH")) and "backup-behind" not in str(node.call("A2.HEALTH")))
+    until(lambda: "its backups lack" in (health := str(node.call("A2.HEALTH"))) and not re.search("has completed no backup|last full backup", health))
     assert "in a gap" in tool(f"backup restore {store} --until {inside} -o gap.a2s", 1) and not os.path.exists("gap.a2s")
     former = [backup["id"] for backup in listing(store)["backups"]]
     assert len(former) == len(listing(store)["restorable"]) == 2
@@ -461,7 +461,7 @@ def dropped_uploads():
     assert len(fulls) - count <= 2, fulls
     faults = {}
     assert "is complete" in tool(request)
-    until(lambda: "backup-behind" not in str(node.call("A2.HEALTH")))
+    until(lambda: not re.search("has completed no backup|last full backup", str(node.call("A2.HEALTH"))))
 
 
 def late_rollback():

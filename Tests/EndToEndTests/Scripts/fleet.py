@@ -194,7 +194,7 @@ def expiry_in_overlap():
     rotate_expiring(eu, end)
     assert text(eu, "node.crt").count("BEGIN CERTIFICATE") == 4 or time.time() > end - 2
     until(lambda: text(eu, "node.crt").count("BEGIN CERTIFICATE") == 2, 20)
-    until(lambda: accepts(eu, login(eu)) and "certificate-expired" not in eu("a2 console A2.HEALTH"))
+    until(lambda: accepts(eu, login(eu)) and "has expired" not in eu("a2 console A2.HEALTH"))
 
 
 def rotation_after_expiry():
@@ -202,7 +202,7 @@ def rotation_after_expiry():
     (eu,) = cluster("eu")
     rotate_expiring(eu, time.time() - 60)
     assert text(eu, "node.crt").count("BEGIN CERTIFICATE") == 2
-    until(lambda: accepts(eu, login(eu)) and "certificate-expired" not in eu("a2 console A2.HEALTH"))
+    until(lambda: accepts(eu, login(eu)) and "has expired" not in eu("a2 console A2.HEALTH"))
 
 
 def expired_authority():

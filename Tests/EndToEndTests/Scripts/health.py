@@ -96,12 +96,12 @@ def slow_script():
     assert first.call("SET held 0") == b"OK" and first.call("WAIT 1 0") == 1
     runner = Client(second.port)
     runner.send("EVAL", "redis.call('DEL', KEYS[1]) while true do end", 1, "held")
-    until(lambda: "script-slow" in str(findings(first)))
+    until(lambda: "commands-slow" in str(findings(first)))
     first.call("SET held 1"), first.call("SET unrelated 1")
     until(lambda: second.call("GET unrelated") == b"1")
-    seconds = expect(second, "script-slow")
+    seconds = expect(second, "commands-slow")
     assert info(second)["db0"].startswith("keys=2,") and first.call("WAIT 1 1") == 0
-    assert paste(first, "script-slow") == "OK\n" and first.call("WAIT 1 0") == 1
+    assert paste(first, "commands-slow") == "OK\n" and first.call("WAIT 1 0") == 1
     until(lambda: second.call("GET held") == b"1")
     return seconds
 
@@ -169,7 +169,7 @@ def failing_commands():
     first, second = start()
     second.call("HSET h f v"), second.call("ACL SETUSER shop on >pass ~* +@all")
     with repeating(second.user("shop"), [("INCR", "h")] * 22 + [("GET", "k")] * 3):
-        seconds = expect(first, "commands-failing", "for INCR of user shop")
+        seconds = expect(first, "commands-failing", "WRONGTYPE for INCR from 127.0.0.1 of user shop")
     assert "WRONGTYPE" in paste(first, "commands-failing")
     return seconds
 
@@ -194,7 +194,7 @@ def certificate():
     assert second.call("CONFIG SET tls-cert-file short.crt") == b"OK"
     seconds = expect(first, "certificate-expiring")
     until(lambda: time.time() > end)
-    return max(seconds, expect(first, "certificate-expired"))
+    return max(seconds, expect(first, "certificate-expiring", "has expired"))
 
 
 def lost_quorum():
@@ -205,7 +205,7 @@ def lost_quorum():
         node.kill()
     for node in others:
         shutil.rmtree(node.directory + "/strong"), node.start()
-    seconds = expect(first, "no-quorum")
+    seconds = expect(first, "keys-unavailable")
     assert first.call("A2.READY") == b"OK"
     return seconds
 
@@ -226,8 +226,8 @@ def slow_commands():
     while not all(timeit.timeit(lambda: second.call("LCS a a LEN"), number=1) >= 0.15 for _ in range(3)):
         second.call("APPEND a", "ab" * 100)
     with repeating(second.call, [("LCS", "a", "a", "LEN")]):
-        seconds = expect(first, "latency-high", "LCS")
-        assert "LCS" in paste(first, "latency-high")
+        seconds = expect(first, "commands-slow", "LCS")
+        assert "LCS" in paste(first, "commands-slow")
     return seconds
 
 
@@ -272,7 +272,7 @@ def crowded_node():
     second.call("ACL SETUSER app on >pass ~* +@all -@admin")
     leaked = [Client(second.port) for _ in range(36)]
     assert all(client("CLIENT SETNAME leaky") == b"OK" for client in leaked)
-    seconds = expect(first, "connections-low")
+    seconds = expect(first, "running-out", "that maxclients allows")
     assert second.call("CONFIG SET maxclients 10") == b"OK"
     expect(first, "connections-refused")
     assert "leaky" in paste(first, "connections-refused")
@@ -289,10 +289,9 @@ def crowded_node():
 def slow_subscriber():
     first, second = start()
     second.call("CONFIG SET client-output-buffer-limit", "pubsub 64kb 0 0")
-    for _ in range(3):
-        subscriber = Client(second.port)
-        subscriber("SUBSCRIBE news"), second.call("PUBLISH news", "x" * 200_000)
-    return expect(first, "clients-dropped", "client-output-buffer-limit")
+    subscriber = Client(second.port)
+    subscriber("SUBSCRIBE news"), second.call("PUBLISH news", "x" * 200_000)
+    return expect(first, "client-stuck", "client-output-buffer-limit")
 
 
 def stuck_subscriber():
@@ -312,8 +311,8 @@ def unread_replies():
     reader = Client(second.port)
     # One batch, because a node runs no further request of a client that has a megabyte of unread replies.
     reader.wire.send_packed_command(reader.wire.pack_commands([("GET", "k")] * 200))
-    seconds = expect(first, "client-buffers-large")
-    assert " MB " in paste(first, "client-buffers-large")
+    seconds = expect(first, "client-stuck", "the buffers of its clients")
+    assert " MB " in a2(f"console -p {first.port} :clients").stdout
     return seconds
 
 
@@ -365,7 +364,7 @@ def flapping_link():
         expect(second, "link-down")
         assert paste(second, "link-down") == "OK\n"
         until(lambda: info(first, "a2")["a2_peers_up"] == "1" and "node-2" in str(named(first.call("A2.HEALTH"))[b"nodes"][1:]))
-    expect(first, "link-flapping")
+    expect(first, "link-down", "times in a minute")
     return time.monotonic() - began
 
 
@@ -434,7 +433,7 @@ def keys_storm():
         second.call("MSET", *[word for number in range(10_000) for word in (f"session:{step}:{number}", "v")])
     await_health(first)
     with repeating(Client(second.port), [("KEYS", "*s*n*missing*")], 0.001):
-        return expect(first, "latency-high", "KEYS from 127.0.0.1")
+        return expect(first, "commands-slow", "KEYS from 127.0.0.1")
 
 
 def filling_queue():
@@ -515,6 +514,46 @@ def starved_node():
     return time.monotonic() - began
 
 
+def throttled_node():
+    """Pauses that are too short for the peers to miss the node, as under a CPU limit."""
+    first, second, _ = start(3)
+
+    def throttle():
+        second.process.send_signal(signal.SIGSTOP), time.sleep(0.4), second.process.send_signal(signal.SIGCONT)
+
+    with repeating(Client(second.port), [("INCR", "hits")], 0.02):
+        until(lambda: int(info(second)["uptime_in_seconds"]) > 8)
+        with in_background(throttle, 0.05):
+            began = time.monotonic()
+            until(lambda: re.search(r"^warning: cpu-starved on node-2.*\n  - clients-waiting on node-2", shown := a2(f"status -p {first.port}").stdout, re.S | re.M)
+                  and len(re.findall("^(warning|critical)", shown, re.M)) == 1)
+            return time.monotonic() - began
+
+
+def stopped_workers():
+    first, second = start()
+    assert first.call("BRPOP mail 0.01") is None
+    with repeating(Client(second.port), [("LPUSH", "mail", "job")]):
+        seconds = expect(first, "consumers-stopped", "no worker takes a job", status=0)
+        assert "mail" in paste(first, "consumers-stopped")
+    return seconds
+
+
+def eviction_storm():
+    first, client = with_usual_load()
+    assert client("CONFIG SET maxmemory 4mb maxmemory-policy allkeys-lru") == b"OK"
+    with repeating(client, [("SET", f"report:{number}", "x" * 8000) for number in range(1000)], 0.3):
+        return remark(first, "node-2: evictions rose", "by SET", "(shop)", "report:*")
+
+
+def large_replies():
+    first, client = with_usual_load()
+    client("HSET catalog", *[word for number in range(100_000) for word in (number, "x" * 40)])
+    reader = Client(client.wire.port)
+    with repeating(client, [("GET", "page:a"), ("GET", "page:b")]), repeating(reader, [("HGETALL", "catalog")], 0.01):
+        return remark(first, "node-2: the traffic", "by HGETALL", "catalog")
+
+
 def no_descriptors():
     first, second = start()
     resource.prlimit(second.process.pid, resource.RLIMIT_NOFILE, (8, 8))
@@ -551,7 +590,8 @@ def incidents():
                      lost_quorum, lag, slow_commands, slow_script, differing_settings, paused_node, slow_strong_writes,
                      crowded_node, slow_subscriber, stuck_subscriber, unread_replies, wrong_password, thrashing_cache, flush, lost_directory, flapping_link, clock_behind,
                      closed_client_port, closed_peer_port, hot_value, falling_hit_rate, silent_application, keys_storm, filling_queue,
-                     stopped_consumers, connection_leak, broken_configuration, foreign_key, expiring_issuer, starved_node, no_descriptors):
+                     stopped_consumers, connection_leak, broken_configuration, foreign_key, expiring_issuer, starved_node, no_descriptors,
+                     throttled_node, stopped_workers, eviction_storm, large_replies):
         seconds = incident()
         print(f"{incident.__name__}: {seconds:.1f} s", flush=True)
         assert seconds <= DETECTION_SECONDS_MAX

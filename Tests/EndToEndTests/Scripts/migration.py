@@ -143,7 +143,7 @@ def second_source():
     refusals = [moved("INCR n"), first("FLUSHALL"), first("COPY n m DB 1"), transaction(first, "SELECT 1", "INCR n"),
                 first("EVAL", "redis.call('SELECT', 1) redis.call('DEL', 'n')", 0)]
     assert all("cancelled move" in str(reply) for reply in refusals), refusals
-    until(lambda: "move-cancelled" in str(first("A2.HEALTH")))
+    until(lambda: "the move was cancelled" in str(first("A2.HEALTH")))
     move("--yes --force --writers-stopped")
     expect(moved("INCR n"), 5)
 

@@ -171,7 +171,7 @@ def absent_member():
     for index in range(3000):
         first.call(f"DEL count:{index}")
         assert first.call(f"SET count:{index}", value(index)) == b"OK"
-    until(lambda: "tier-unsettled" in str(first.call("A2.HEALTH")))
+    until(lambda: "before they can move to its tier" in str(first.call("A2.HEALTH")))
     assert int(info(first)["evicted_keys"]) > 0
     check(first, range(0, KEY_COUNT, 2))
 

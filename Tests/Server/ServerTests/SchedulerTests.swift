@@ -12,7 +12,7 @@ import Testing
         var random = SeededRandom(seed: seed)
         let table = ConnectionTable()
         let counters = LoopCounters()
-        let waits = WaitMeter(LoopStatistics(rowCount: 1), TickRate(nanosecondsPerTick: 1), HealthMonitor())
+        let waits = WaitMeter(LoopStatistics(rowCount: 1), TickRate(nanosecondsPerTick: 1))
         let scheduler = Scheduler(counters, waits: waits)
         let connections = (1...UInt64(40)).map {
             UnsafeMutablePointer(

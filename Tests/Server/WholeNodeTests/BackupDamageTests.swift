@@ -19,7 +19,9 @@ private let three = Layout(options: single.options)
             cluster.expectRestore("", "GET k", gives: "kept")
             cluster.expectBackupTool("verify /store", succeeds: false, saying: "is damaged, but can restore")
             cluster.expectBackupTool("run --node \(cluster[1].machine.host):6379", saying: "complete")
-            cluster.awaitFinding("backup-check", at: cluster[2])
+            cluster.wait {
+                cluster.hasFinding("backup-incomplete", about: "check", at: cluster[2]) ? nil : "no finding"
+            }
         }
     }
 

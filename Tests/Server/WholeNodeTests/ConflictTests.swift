@@ -208,7 +208,7 @@ private struct Recipe {
                 cluster.pass(milliseconds: 1000)
             }
             cluster.wait(milliseconds: 60_000) {
-                cluster.ask(cluster[2], "A2.HEALTH").leaves.contains("conflicts-unchecked") ? nil : "no finding"
+                cluster.hasFinding("conflicts", about: "unchecked", at: cluster[2]) ? nil : "no finding"
             }
         }
     }

@@ -54,7 +54,9 @@ extension SimulatedCluster {
 
     @Test("A finding says that deletion-wins awaits the format level") func upgrade() {
         simulate(Layout(regions: [2], release: .former, options: Self.sessions.options)) { cluster in
-            func isReported() -> Bool { cluster.findings(at: [1]).contains { $0.code == "deletion-wins-inactive" } }
+            func isReported() -> Bool {
+                cluster.hasFinding("change-not-applied", about: "deletion-wins", at: cluster[1])
+            }
             cluster.apart { cluster.run("2 SET k v", "1 DEL k") }
             cluster.expectEverywhere("GET k", gives: "v")
             cluster.expect(!isReported(), "the level cannot be raised yet")
@@ -165,7 +167,7 @@ extension SimulatedCluster {
                 _ = cluster.ask(cluster[1], (0..<1000).map { ["DEL", "{a}\($0)" + padding] })
                 cluster.run("1 DEL {a}latest")
                 cluster.wait {
-                    cluster.findings(at: [1]).contains { $0.code == "deletions-forgotten" } ? nil : "no finding"
+                    cluster.hasFinding("member-awaited", about: "deletions", at: cluster[1]) ? nil : "no finding"
                 }
                 cluster.expect(cluster.figure("a2_deletions_bytes", at: 1) <= 512 << 10, "the share is exceeded")
             }

@@ -109,7 +109,8 @@ extension SimulatedCluster {
             cluster.pass(milliseconds: 6000)
             cluster.expectPrices(at: [1])
             cluster.expect(cluster.copies(at: 2) == damaged, "node 2 has guessed")
-            cluster.expect(cluster.ask(cluster[2], "A2.HEALTH").leaves.contains("keys-disputed"), "there is no finding")
+            cluster.expect(
+                cluster.hasFinding("keys-diverged", about: "disputed", at: cluster[2]), "there is no finding")
             cluster.expect(cluster.info(cluster[2])["a2_keys_diverged"] == "10", "a dispute is counted in every round")
 
             let listed = cluster.disputes(at: 2).first { $0["key"]?.text == keys[0] }

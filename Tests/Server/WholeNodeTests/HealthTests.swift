@@ -155,17 +155,88 @@ extension [Finding] {
         }
     }
 
+    @Test(
+        "A list or a sorted set is reported while its workers have stopped, wherever they ran",
+        arguments: [
+            ("LPUSH mail JOB", "RPOP mail", 1), ("LPUSH mail JOB", "BRPOP mail 1", 2),
+            ("RPUSH s:mail JOB", "LMOVE s:mail s:taken LEFT RIGHT", 2), ("ZADD mail 1 JOB", "ZPOPMIN mail", 2),
+        ])
+    func stoppedWorkers(push: String, pop: String, workerNode: Int) {
+        simulate(Layout(hasKeyspace: true)) { cluster in
+            let clients = [cluster.client(1), cluster.client(workerNode), cluster.client(3)]
+            var number = 0
+            /// Adds two jobs a second, and returns the last findings.
+            func run(seconds: Int, worker: SimulatedClient?, isQuiet: Bool = false) -> [Finding] {
+                var found: [Finding] = []
+                for _ in 0..<seconds {
+                    for _ in 0..<2 {
+                        number += 1
+                        clients[0].run(
+                            [push.replacing("JOB", with: "\(1000 + number)"), "RPUSH feed \(number)"].map(\.words))
+                    }
+                    cluster.pass(milliseconds: 1000)
+                    worker?.call(pop)
+                    found = cluster.findings(at: [1]).filter { $0.code == .consumersStopped }
+                    cluster.expect(!isQuiet || found.isEmpty, "a slow worker is reported: \(found)")
+                }
+                return found
+            }
+            _ = run(seconds: 13, worker: clients[1], isQuiet: true)
+            let found = run(seconds: 14, worker: nil)
+            cluster.expect(found.map(\.key) == [Array(push.words[1].utf8)], "the findings are \(found)")
+            cluster.expect(run(seconds: 6, worker: clients[2]).isEmpty, "the finding outlasts its cause")
+        }
+    }
+
+    @Test("An error is named with its command and its client, and the name of an unknown command is hidden like a key")
+    func namedErrors() {
+        simulate(Layout(regions: [1], fsync: "everysec")) { cluster in
+            let shop = cluster.client(named: "shop")
+            let text = cluster.load(shop, seconds: 5, { _ in ["GET k", "CMS.INCRBY seen a 1"] }) { health in
+                health.findings.first { $0.severity != .notice && !$0.evidence.contains("CMS") }?
+                    .summary(nowUnixMilliseconds: 0)
+            }
+            let words = ["% of its commands", "(shop)", "unknown command: CMS.INCRBY"]
+            cluster.expect(
+                words.allSatisfy((text ?? "").contains) && text?.contains("100%") == false, text ?? "no finding")
+            // Two errors in a hundred are too few by themselves, but not after a time without any.
+            let usual = (0..<49).map { "SET k\($0) v" }
+            cluster.load(shop, seconds: 20, { _ in usual })
+            let rare = cluster.load(shop, seconds: 12, { _ in usual + ["INCR k0"] }) {
+                $0.findings.text(of: .commandsFailing, "ERR")
+            }
+            cluster.expect(rare?.contains("not an integer or out of range' for INCR") == true, rare ?? "no finding")
+        }
+    }
+
+    @Test("A link that has become slow is one entry, without a known cause") func slowLink() {
+        simulate(Layout()) { cluster in
+            func delay(_ milliseconds: Int) {
+                for line in [(1, 2), (2, 1)] { cluster.ask(cluster[line.0], "A2.LINK \(line.1) DELAY \(milliseconds)") }
+            }
+            delay(60)
+            cluster.pass(milliseconds: 15_000)
+            cluster.awaitFindings([])
+            delay(1500)
+            let found = cluster.awaitFindings([.replicationLag], at: [3])
+            cluster.expect(found.count { $0.cause == nil } == 1 && found[0].evidence.contains("usually"), "\(found)")
+            delay(60)
+            cluster.awaitFindings([])
+        }
+    }
+
     @Test("A network partition and a stopped node are told apart, and the nodes stay ready") func links() {
         simulate(Layout(hasKeyspace: true)) { cluster in
             cluster.awaitFindings([])
             cluster.cutting(cluster.paths(cluster[3])) {
-                let found = cluster.awaitFindings([.isolated, "no-quorum", "voter-down"], at: [1, 2, 3])
+                let found = cluster.awaitFindings([.isolated, .keysUnavailable, .copiesMissing], at: [1, 2, 3])
+                cluster.expect(found.count { $0.cause == nil } == 1, "there are several entries: \(found)")
                 cluster.expect(found.prefix(2).allSatisfy { $0.nodes == ["node-3"] }, "\(found)")
                 for id in 1...3 { cluster.expect(!cluster.client(id).call("A2.READY").isError, "\(id) is not ready") }
             }
             cluster.awaitFindings([])
             cluster.stop(cluster[3])
-            cluster.awaitFindings([.nodeUnreachable, "voter-down"])
+            cluster.awaitFindings([.nodeUnreachable, .copiesMissing])
             cluster.start(cluster[3])
             cluster.awaitFindings([])
         }
@@ -186,7 +257,9 @@ extension [Finding] {
             client.run([["SET", "big", String(repeating: "x", count: 5_000_000)]])
             cluster.awaitFindings(["big-key"])
             client.call("CONFIG SET maxmemory 1mb")
-            cluster.awaitFindings(["big-key", .memoryFull, "settings-differ"])
+            client.run(Array(repeating: "SET k v".words, count: 50))
+            let full = cluster.awaitFindings([.bigKey, .memoryFull, .settingsDiffer, .commandsFailing])
+            cluster.expect(full.map(\.cause) == [nil, .memoryFull, .memoryFull, .memoryFull], "\(full)")
             client.run(["DEL big".words, "CONFIG SET maxmemory 0".words])
             cluster.awaitFindings([])
         }
@@ -316,9 +389,8 @@ extension [Finding] {
                     found.first?.code == .diskFull && !found.contains(where: \.code.isAboutLinks), "\(found)")
             }
             let atPeer = cluster.findings(at: [1])
-            let others = atPeer.filter { ![.diskFull, .snapshotFailed].contains($0.code) }
             cluster.expect(
-                atPeer.first?.code == .diskFull && others.allSatisfy { $0.nextStep.contains("disk-full") }, "\(atPeer)")
+                atPeer.first?.code == .diskFull && atPeer.dropFirst().allSatisfy { $0.cause == .diskFull }, "\(atPeer)")
         }
     }
 

@@ -24,7 +24,7 @@ import Testing
                 let limit = info.integer("a2_memory_merged_max") ?? 0
                 cluster.expect(
                     (info.integer("used_memory") ?? 0) < limit + limit / 8, "node \(node.id) passes its limit")
-                cluster.expect(cluster.ask(node, "A2.HEALTH").leaves.contains("merge-stalled"), "there is no finding")
+                cluster.expect(cluster.hasFinding("memory-full", about: "peers", at: node), "there is no finding")
                 cluster.expect("STRLEN \(node.id):0", at: node.id, gives: "8000")
                 cluster.wait { cluster.ask(node, "ACL USERS").leaves.contains("late") ? nil : "a user does not arrive" }
             }
@@ -34,7 +34,7 @@ import Testing
             }
             cluster.awaitEqualData(milliseconds: 60_000)
             cluster.expect("DBSIZE", at: 2, gives: deletes ? "3" : "900")
-            cluster.wait { cluster.ask(cluster[1], "A2.HEALTH").leaves.contains("merge-stalled") ? "it stays" : nil }
+            cluster.wait { cluster.hasFinding("memory-full", about: "peers", at: cluster[1]) ? "it stays" : nil }
         }
     }
 
@@ -73,7 +73,7 @@ import Testing
             cluster.ask(cluster[2], "SET large " + String(repeating: "v", count: 200_000))
             cluster.pass(milliseconds: 8000)
             cluster.expect("EXISTS kept large", at: 1, gives: "1")
-            cluster.expect(cluster.ask(cluster[2], "A2.HEALTH").leaves.contains("merge-stalled"), "there is no finding")
+            cluster.expect(cluster.hasFinding("memory-full", about: "peers", at: cluster[2]), "there is no finding")
             cluster.expect("CONFIG SET memory-limit 900mb", at: 1, gives: "ERR")
             cluster[1].process?.residentBytesMin = 0
             cluster.awaitEqualData(milliseconds: 60_000)

@@ -152,7 +152,7 @@ extension SimulatedCluster {
             cluster.restart(cluster[1]) { cluster.damage("value-3", on: cluster[1]) }
             cluster.expect(cluster.client(1).call("GET s:3").isError, "a lost write reads as absent")
             cluster.expect(
-                cluster.ask(cluster[1], "A2.HEALTH").leaves.contains("keyspace-damaged"), "there is no finding")
+                cluster.hasFinding("files-damaged", about: "s", at: cluster[1]), "there is no finding")
             let reply = cluster.ask(cluster[1], "A2.KEYSPACE RECOVER s FORCE").text ?? ""
             cluster.expect(reply.contains("from entry 5 on, and had 6"), "RECOVER says \(reply)")
             cluster.expect(cluster.ask(cluster[1], "EXISTS s:0 s:1 s:2 s:3 s:4") == .integer(3), "the prefix is lost")

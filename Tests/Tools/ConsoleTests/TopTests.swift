@@ -74,9 +74,9 @@ import Testing
     @Test("A filling disk is an alert with a next step, and is named beside the prompt")
     func disk() {
         var reading = ViewFixtures.well
-        reading.nodes[1].report("disk-low", "only 2K is free", next: "enlarge it")
-        #expect(shown(ViewTop(reading: reading)).contains("! disk-low on node-2: only 2K is free. Next: enlarge it"))
-        #expect(PromptStatus.cells(reading, nil).first == "disk-low on node-2")
+        reading.nodes[1].report("running-out", "only 2K is free", next: "enlarge it")
+        #expect(shown(ViewTop(reading: reading)).contains("! running-out on node-2: only 2K is free. Next: enlarge it"))
+        #expect(PromptStatus.cells(reading, nil).first == "running-out on node-2")
     }
 
     @Test("A suggested command keeps its blanks when it is read and wrapped")
@@ -87,9 +87,21 @@ import Testing
         let report = ReplyValue.array([bulk("findings"), .array([row])])
         let reports = NodeHealth.all(in: .array([bulk("nodes"), .array([report])]), of: "eu")
         let finding = try #require(reports.first?.findings.first)
-        let lines: [ViewLine] = [ViewLine([finding.sentence(nowUnixMilliseconds: 0)])]
+        let lines: [ViewLine] = [ViewLine([Incident.all(in: [finding])[0].sentences(nowUnixMilliseconds: 0)[0]])]
         let last: String? = lines.wrapped(ViewStyle(width: 56)).last?.cells.first?.text
         #expect(last == "  \(command)")
+    }
+
+    @Test("A node that waits to join is shown at its own address, although a member has its id") func joinerAddress() {
+        var reading = ViewFixtures.cut
+        for index in reading.nodes.indices {
+            reading.nodes[index].information["a2_cluster_id"] = index == 0 ? "" : "1"
+            for place in reading.nodes[index].peers.indices {
+                reading.nodes[index].peers[place].clientAddress = "member:1"
+            }
+        }
+        let rows = ViewStatus(reading: reading).lines(ViewStyle(width: 200)).map { $0.written(ViewStyle(width: 200)) }
+        #expect(rows[1...3].map { $0.contains("member:1") } == [false, true, true])
     }
 
     @Test("The command bar tells panes, views and commands apart")

@@ -77,6 +77,12 @@ extension RemoteBatch {
             case .keyspace, .source, .routedAgain, .node, .partitions, .writtenHomes, .link: nil
             }
         }
+
+        /// Counts an error that replaces the piece's reply. `client` is the client's address.
+        func count(_ error: CommandError, in statistics: LoopStatistics, body: ByteView, client: [UInt8]) {
+            let command = BodyReader.applicationCommand(of: body.slice(bytes.lowerBound, bytes.count))
+            error.text.withView { statistics.countError($0, of: .init(command, address: client)) }
+        }
     }
 }
 

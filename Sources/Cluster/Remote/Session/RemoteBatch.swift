@@ -205,7 +205,7 @@ public final class RemoteBatch {
             indexCommand = Transaction(keeping: command, arguments)
             return .findings(call)
         } catch {
-            error.text.withView { statistics.countError($0) }
+            error.text.withView { statistics.countError($0, of: .init(command, session)) }
             appendAnswered(ReplyMerge.line(of: error))
             return .single
         }
@@ -477,7 +477,7 @@ public final class RemoteBatch {
 
     public func fail(_ index: Int, with error: CommandError) {
         if pieces[index].watchRole != .none { hasFailedWatch = true }
-        if !items.isEmpty { error.text.withView { statistics.countError($0) } }
+        if !items.isEmpty { pieces[index].count(error, in: statistics, body: body.view, client: context.address) }
         answer(index, with: ReplyMerge.line(of: error))
     }
 

@@ -52,6 +52,18 @@ public struct BodyReader: ~Copyable {
         ItemFlags(rawValue: body[0]).contains(.isTransaction)
     }
 
+    /// The command of an encoded item, which is EXEC for a transaction. Nil unless applications send it.
+    static func applicationCommand(of item: ByteView) -> Command.Reference? {
+        var bytes = ByteReader(item)
+        if ItemFlags(rawValue: bytes.byte()).contains(.isTransaction) {
+            return CommandTable.shared.allRows.first { $0.pointee.flags.contains(.runsTransaction) }
+        }
+        _ = bytes.count()
+        let length = bytes.count()
+        let row = CommandTable.shared.find(bytes.view(length))
+        return row?.pointee.flags.contains(.ofApplications) == true ? row : nil
+    }
+
     /// Reads the header of the next item; nil at the end of the body.
     public mutating func nextItem() -> Item? {
         if bytes.isAtEnd { return nil }

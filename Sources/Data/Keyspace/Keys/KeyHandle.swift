@@ -167,6 +167,9 @@ extension KeyHandle {
 
     public var type: ValueType? { shownEntry?.valueType }
 
+    /// Whether the value is in the tier.
+    public var isCold: Bool { shownEntry?.isCold == true }
+
     /// The value, for a reading command. Counts a keyspace hit or miss.
     @inline(__always)
     public func read() -> StringValue {

@@ -91,7 +91,7 @@ extension InfoReport {
             ("a2_application_commands", "\(node.statistics.applicationSum.calls)"),
             ("a2_application_latency_ns", buckets.joined(separator: ",")),
             ("a2_oldest_wait_ms", "\(oldest?.milliseconds ?? 0)"),
-            ("a2_oldest_wait_cause", oldest?.cause.rawValue ?? ""),
+            ("a2_oldest_wait_cause", oldest?.cause.name ?? ""),
             ("a2_protected", node.refusesRemoteClients ? "1" : "0"),
         ]
     }

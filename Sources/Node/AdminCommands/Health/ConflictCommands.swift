@@ -21,23 +21,23 @@ let conflictCommands: [Command] = [
 
 let conflictRules = [
     FindingRule(
-        code: "conflicts", severity: .warning, isShared: true,
+        code: .conflicts, severity: .warning, isShared: true,
         meaning:
             "In the last hour two nodes have granted the same lock, given out the same job, or updated the same value. "
-            + "Keys in strong keyspaces and under the prefixes of conflicts-ignore do not count.",
-        nextStep: "see which keys belong where, and what that costs: a2 plan", check: recentConflicts),
-    FindingRule(
-        code: "conflicts-unchecked", severity: .notice,
-        meaning:
-            "In the last hour the node could not compare some locks, pops or conditional writes with those of its peers, "
-            + "because it was restarted, got a state transfer, or had too many of them during a network partition.",
-        nextStep: "check the application for jobs that ran twice; then forget this and all counted conflicts: "
-            + "a2 console @NODE A2.CONFLICTS RESET"
+            + "Keys in strong keyspaces and under the prefixes of conflicts-ignore do not count. A notice says that "
+            + "the node could not compare some claims with those of its peers, because it was restarted, got a state "
+            + "transfer, or had too many during a network partition.",
+        nextStep: "see which keys belong where, and what that costs: a2 plan"
     ) { facts in
-        let count = facts.node.health.conflicts.uncheckedCountOfLastHour(now: facts.node.process.steadyMilliseconds())
-        let evidence = "\(countText(count, "claim")) of locks, jobs or values may have succeeded on two nodes"
-        return count > 0 ? [Observation(evidence: evidence)] : []
-    },
+        let count = facts.node.health.conflicts.uncheckedCountOfLastHour(now: facts.steadyMilliseconds)
+        let unchecked = [Observation].when(
+            count > 0, "\(countText(count, "claim")) of locks, jobs or values may have succeeded on two nodes")
+        return recentConflicts(facts)
+            + unchecked.about(
+                "unchecked", .notice, isShared: false,
+                nextStep: "check the application for jobs that ran twice; then forget this and all counted conflicts: "
+                    + facts.console("A2.CONFLICTS RESET"))
+    }
 ]
 
 @Sendable
@@ -101,7 +101,6 @@ extension ConflictLog.Row {
     }
 }
 
-@Sendable
 private func recentConflicts(_ facts: HealthFacts) -> [Observation] {
     let now = facts.node.process.steadyMilliseconds()
     let open = facts.node.health.conflicts.rows.filter {

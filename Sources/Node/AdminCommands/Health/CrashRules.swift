@@ -10,7 +10,7 @@ private let undecodableMilliseconds: Int64 = 3_600_000
 
 let crashRules: [FindingRule] = [
     FindingRule(
-        code: "node-crashed", severity: .warning,
+        code: .nodeCrashed, severity: .warning,
         meaning: "The node's previous process has crashed. The finding stays for ten minutes.",
         nextStep: "please send its backtrace with a bug report: a2 report -o report.tar.gz; see: a2 help crashes"
     ) { facts in facts.node.health.crash.withLock { $0.summary }.map { [Observation(evidence: $0)] } ?? [] },
@@ -28,7 +28,7 @@ let crashRules: [FindingRule] = [
         return [Observation(evidence: "\(write) cannot be decoded")]
     },
     FindingRule(
-        code: "keyspace-skipped", severity: .critical,
+        code: .keyspaceSkipped, severity: .critical,
         meaning: "The option skip-keyspace keeps the node from serving a strong keyspace, and from voting in it.",
         nextStep: "restart the node without that option once the cause is mended; see: a2 help crashes"
     ) { facts in

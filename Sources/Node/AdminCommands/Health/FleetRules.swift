@@ -1,46 +1,33 @@
 /// The findings about backups, the audit log, and changes that were made for the whole cluster.
+import A2Backlog
 import A2Base
 import A2Commands
 import A2Health
 import A2NodeState
 import A2Options
+import A2PeerWire
 
 let fleetRules: [FindingRule] = [
     FindingRule(
-        code: "backup-behind", severity: .warning,
-        meaning: "The backup store lacks the node's writes of the last 15 times backup-log-seconds, by default a "
-            + "minute, or its full backup has failed or is twice as old as scheduled.",
+        code: .backupIncomplete, severity: .warning,
+        meaning: "The backups cannot restore what they should. The store lacks the node's writes of the last 15 times "
+            + "backup-log-seconds, by default a minute; its full backup has failed or is twice as old as scheduled; the "
+            + "backups of all nodes together lack a partition or a strong keyspace for that time; or the daily check has "
+            + "found a missing or damaged object, or is a day overdue. A notice says for a day that the node had to drop "
+            + "log that the store had not received.",
         nextStep: "check the store and the node's credentials, then send a backup: a2 backup run"
     ) { facts in
-        let backup = facts.backup
-        guard let since = backup.sinceMilliseconds else { return [] }
-        let cause = backup.failure.map { ": " + $0 } ?? ""
-        let patience = BackupReport.patienceMilliseconds(facts.settings)
-        let age = facts.steadyMilliseconds - (backup.shipped?.monotonicMilliseconds ?? since)
-        if age > patience {
-            return [Observation(evidence: "it has completed no backup for \(String(roughMilliseconds: age))\(cause)")]
-        }
-        if let failure = backup.fullFailure {
-            return [Observation(evidence: "its last full backup has failed: \(failure)")]
-        }
-        let fullAge = facts.steadyMilliseconds - (backup.fullMilliseconds ?? since)
-        return .when(
-            fullAge > Int64(facts.settings.integer(.backupEverySeconds)) * 2000 + patience,
-            "its last full backup is \(String(roughMilliseconds: fullAge)) old\(cause)")
-    },
-    FindingRule(
-        code: "backup-incomplete", severity: .warning, isShared: true,
-        meaning:
-            "The backups of all nodes together cannot restore any time of the last minute, by default. They lack a "
-            + "partition or a strong keyspace.",
-        nextStep:
-            "start the node whose backup ends early, or check its login to the store; to see which one: a2 backup list BACKUP-TO"
-    ) { facts in
-        let backup = facts.backup
-        return .when(
-            backup.restorableLagMilliseconds > BackupReport.patienceMilliseconds(facts.settings)
-                && backup.forks.isEmpty,
-            "no time of the last \(String(roughMilliseconds: backup.restorableLagMilliseconds)) can be restored")
+        let list = "a2 backup list " + facts.settings.text(.backupTo).shellWord
+        let ofCluster = unrestorableTimes(facts).about(
+            "cluster", isShared: true,
+            nextStep: "start the node whose backup ends early, or check its login to the store; to see which one: "
+                + list)
+        let checks = failedCheck(facts).about(
+            "check",
+            nextStep: "check the store, and delete a damaged backup with a2 backup prune --backup ID; then check "
+                + "again: a2 backup run")
+        return lateBackup(facts) + ofCluster + checks
+            + droppedLog(facts).about("gap", .notice, nextStep: "see whether other nodes cover that time: " + list)
     },
     FindingRule(
         code: "backup-fork", severity: .critical, isShared: true,
@@ -48,21 +35,6 @@ let fleetRules: [FindingRule] = [
             + "operator has chosen one side.",
         nextStep: "stop the copy, then delete its backups with a2 backup prune STORE --backup ID"
     ) { facts in facts.backup.forks.enumerated().map { Observation(evidence: $1, subject: "\($0)") } },
-    FindingRule(
-        code: "backup-check", severity: .warning,
-        meaning:
-            "Each node reads its backups back after every full one, and once a day. That check has found a missing or "
-            + "damaged object, or is a day overdue.",
-        nextStep:
-            "check the store, and delete a damaged backup with a2 backup prune --backup ID; then check again: a2 backup run"
-    ) { facts in
-        let backup = facts.backup
-        if let damage = backup.damage { return [Observation(evidence: damage)] }
-        let age = (backup.checkedMilliseconds ?? backup.sinceMilliseconds).map { facts.steadyMilliseconds - $0 } ?? 0
-        return .when(
-            age > 2 * BackupReport.checkMilliseconds,
-            "it has not checked its backups for \(String(roughMilliseconds: age))")
-    },
     FindingRule(
         code: .backupHeld, severity: .warning,
         meaning:
@@ -94,30 +66,72 @@ let fleetRules: [FindingRule] = [
         }
     },
     FindingRule(
-        code: "backup-gap", severity: .notice,
-        meaning: "Within the last day, the node had to drop log that the backup store had not received.",
-        nextStep: "see whether other nodes cover that time: a2 backup list BACKUP-TO"
-    ) { facts in
-        guard let gap = facts.backup.gap else { return [] }
-        return .when(
-            facts.unixMilliseconds - gap.upperBound < 86_400_000,
-            "its backups lack \(String(unixMilliseconds: gap.lowerBound)) to \(String(unixMilliseconds: gap.upperBound))"
-        )
-    },
-    FindingRule(
-        code: "change-not-applied", severity: .warning,
-        meaning: "The node cannot apply a setting of a2 cluster config, a rotation or a change of node keys.",
+        code: .changeNotApplied, severity: .warning,
+        meaning: "The node cannot apply a setting of a2 cluster config, a rotation or a change of node keys. Or "
+            + "the option deletion-wins is set below format level 4, so that a concurrent write still undoes a logout.",
         nextStep: "fix the cause on that node, which keeps trying"
     ) { facts in
         // Report nothing while file descriptors are short: every change then fails, and open-files-exhausted says why.
         facts.node.cluster.records.outcomes.compactMapValues(\.failure).sorted(by: <)
             .filter { $0.key != ClusterRecords.backupRequestField && facts.node.process.descriptorShortage() == nil }
-            .map { Observation(evidence: "\($0.key): \($0.value)", subject: $0.key) }
+            .map { Observation(evidence: "\($0.key): \($0.value)", subject: $0.key) } + inactiveDeletionRule(facts)
     },
     FindingRule(
-        code: "audit-failing", severity: .warning, meaning: "The node cannot write its audit log.",
+        code: .auditFailing, severity: .warning, meaning: "The node cannot write its audit log.",
         nextStep: "check the directory of audit-file and its free space"
     ) { facts in
         facts.node.users.audit.failure.withLock { $0 }.map { [Observation(evidence: $0)] } ?? []
     },
 ]
+
+private func lateBackup(_ facts: HealthFacts) -> [Observation] {
+    let backup = facts.backup
+    guard let since = backup.sinceMilliseconds else { return [] }
+    let cause = backup.failure.map { ": " + $0 } ?? ""
+    let patience = BackupReport.patienceMilliseconds(facts.settings)
+    let age = facts.steadyMilliseconds - (backup.shipped?.monotonicMilliseconds ?? since)
+    if age > patience {
+        return [Observation(evidence: "it has completed no backup for \(String(roughMilliseconds: age))\(cause)")]
+    }
+    if let failure = backup.fullFailure {
+        return [Observation(evidence: "its last full backup has failed: \(failure)")]
+    }
+    let fullAge = facts.steadyMilliseconds - (backup.fullMilliseconds ?? since)
+    return .when(
+        fullAge > Int64(facts.settings.integer(.backupEverySeconds)) * 2000 + patience,
+        "its last full backup is \(String(roughMilliseconds: fullAge)) old\(cause)")
+}
+
+private func unrestorableTimes(_ facts: HealthFacts) -> [Observation] {
+    let backup = facts.backup
+    return .when(
+        backup.restorableLagMilliseconds > BackupReport.patienceMilliseconds(facts.settings)
+            && backup.forks.isEmpty,
+        "no time of the last \(String(roughMilliseconds: backup.restorableLagMilliseconds)) can be restored")
+}
+
+private func failedCheck(_ facts: HealthFacts) -> [Observation] {
+    let backup = facts.backup
+    if let damage = backup.damage { return [Observation(evidence: damage)] }
+    let age = (backup.checkedMilliseconds ?? backup.sinceMilliseconds).map { facts.steadyMilliseconds - $0 } ?? 0
+    return .when(
+        age > 2 * BackupReport.checkMilliseconds,
+        "it has not checked its backups for \(String(roughMilliseconds: age))")
+}
+
+private func droppedLog(_ facts: HealthFacts) -> [Observation] {
+    guard let gap = facts.backup.gap else { return [] }
+    return .when(
+        facts.unixMilliseconds - gap.upperBound < 86_400_000,
+        "its backups lack \(String(unixMilliseconds: gap.lowerBound)) to \(String(unixMilliseconds: gap.upperBound))"
+    )
+}
+
+private func inactiveDeletionRule(_ facts: HealthFacts) -> [Observation] {
+    // During a rolling upgrade the finding would hold up the next node, and nothing could be done about it.
+    [Observation].when(
+        !facts.node.declaresDeletions && !facts.settings.list(.deletionWins).isEmpty && !facts.peers.isEmpty
+            && facts.peers.allSatisfy { $0.formats.readable >= .fourth },
+        "deletion-wins needs format level 4, and the level is \(facts.node.backlog.formatLevel)"
+    ).about("deletion-wins", isShared: true, nextStep: "raise the format level: a2 cluster upgrade")
+}

@@ -34,19 +34,18 @@ public struct FindingRule: Sendable {
     var isShared = false
     public let meaning: String
     /// The advice. A shell command comes last, after a colon, and its drawbacks come before it; see `Finding.remedy`.
-    /// @NODE stands for the node that reports the finding, PEER for the finding's subject, and BACKUP-TO for that
-    /// option.
+    /// @NODE stands for the node that reports the finding, and PEER for the finding's subject.
     public let nextStep: String
     let check: @Sendable (HealthFacts) -> [Observation]
 
     /// All rules. Their order ranks the findings of one severity, so causes are listed before their symptoms.
     public static let all =
         crashRules + resourceRules + replicationRules + placementRules + conflictRules + trendRules + clientRules
-        + fleetRules
+        + fleetRules + symptomRules
 
-    func findings(_ facts: HealthFacts) -> [Finding] {
+    func findings(_ facts: HealthFacts) -> [(Finding, FindingHistory.Timing)] {
         check(facts).map { seen in
-            let names = ["@NODE": "@" + facts.name, "PEER": seen.subject, "BACKUP-TO": facts.settings.text(.backupTo)]
+            let names = ["@NODE": "@" + facts.name, "PEER": seen.subject]
             let usual = nextStep.split(separator: " ").map { names[String($0)]?.shellWord ?? String($0) }
             var finding = Finding(
                 code, seen.severity ?? severity, node: facts.name, evidence: seen.evidence,
@@ -54,8 +53,8 @@ public struct FindingRule: Sendable {
             finding.subject = seen.subject
             finding.sinceUnixMilliseconds = facts.unixMilliseconds - seen.ageMilliseconds
             finding.key = seen.key
-            finding.isShared = isShared
-            return finding
+            finding.isShared = seen.isShared ?? isShared
+            return (finding, seen.timing ?? timing)
         }
     }
 }
@@ -68,14 +67,15 @@ extension Node {
     public func sampleHealth(unixMilliseconds: Int64) {
         let now = process.steadyMilliseconds()
         let latency = statistics.applicationSum
-        let waits = statistics.waitSum
-        let totals = activityTotals(latency)
+        let totals = RecentActivity.Totals(counts: activityTotals(latency), latency: latency, waits: statistics.waits)
         let failures = statistics.loops.map { $0.takeFailures() }
-        health.activity.withLock { activity in
+        let second = health.activity.withLock { activity in
             for ofLoop in failures { activity.open.failures.merge(ofLoop) }
-            activity.closePeriod(totals: totals, latency: latency, waits: waits, nowMilliseconds: now)
+            activity.closePeriod(totals, nowMilliseconds: now)
+            return activity.lastSecond
         }
-        let facts = HealthFacts(self, unixMilliseconds: unixMilliseconds)
+        var facts = HealthFacts(self, unixMilliseconds: unixMilliseconds)
+        facts.noteSymptoms(of: second)
         let free = Forecast.Resource.allCases.map(facts.free)
         health.forecasts.withLock { forecasts in
             for index in forecasts.indices { forecasts[index].forecast.note(free: free[index], nowMilliseconds: now) }
@@ -90,10 +90,12 @@ extension Node {
         let uncertainStrong = UInt64(cluster.keyspaces.uncertainErrors.load(ordering: .relaxed))
         let uncertainSpread = UInt64(cluster.routing.uncertainErrors.load(ordering: .relaxed))
         let counts = statistics.counts
+        let oversleptTicks = statistics.loops.reduce(0) { $0 &+ $1.oversleptTicks } / UInt64(max(identity.loopCount, 1))
         return [
             .hits: counts.keyspaceHits, .misses: counts.keyspaceMisses, .evictions: counts.evictedKeys,
             .commands: commands.calls + commands.rejected, .forwardedRequests: forwarded,
             .commandTicks: commands.ticks, .clientBytes: readings.inputBytes &+ readings.outputBytes,
+            .oversleptMicroseconds: statistics.tickRate.microseconds(oversleptTicks),
             .connections: readings.connectionsReceived,
             .loopCPUMicroseconds: UInt64(clamping: readings.loopCPUMicroseconds),
             .writesWithoutMemory: memory.writesRefused.load(ordering: .relaxed),
@@ -144,7 +146,7 @@ extension ReplyWriter {
         bulk(label)
         array(findings.count)
         for finding in findings {
-            map(9)
+            map(10)
             field("code", finding.code.description)
             field("severity", finding.severity.rawValue)
             bulk("nodes")
@@ -157,6 +159,8 @@ extension ReplyWriter {
             field("shared", finding.isShared ? 1 : 0)
             bulk("key")
             if showsKeys, let key = finding.key { bulk(bytes: key) } else { null() }
+            bulk("cause")
+            if let cause = finding.cause { bulk(bytes: Array(cause.description.utf8)) } else { null() }
         }
     }
 }

@@ -16,6 +16,8 @@ struct HealthFacts {
     let cluster: ClusterReport
     let disk: PersistenceReport
     let recent: RecentActivity.Period
+    /// The symptoms that have become sharply worse.
+    var changes: [Symptom.Measure: Symptom.Change]
     let keyspaces: [KeyspaceReport]
     /// Nil unless the data is spread and the node has joined.
     let placement: PlacementReport?
@@ -38,6 +40,7 @@ struct HealthFacts {
         cluster = node.clusterReport
         disk = node.persistence.withLock { $0 }
         recent = node.health.activity.withLock { $0 }.sum
+        changes = node.health.symptoms.withLock { $0.compactMapValues(\.change) }
         keyspaces = KeyspaceReport.all(on: node).filter(\.keyspace.isOpen)
         placement = node.cluster.holdings.isSpread && !node.isLoading ? PlacementReport(node) : nil
         peerReports = node.health.peerReports(nowMilliseconds: node.process.steadyMilliseconds())
@@ -80,8 +83,8 @@ struct HealthFacts {
             "clients": Int64(readings.connectedClients), "memory-mb": Int64(node.memory.dataBytes >> 20),
             "maxmemory-mb": Int64(node.memory.limitBytes >> 20),
         ]
-        if recent.waits.calls > 0 {
-            figures["p99-us"] = Int64(node.statistics.percentile(99, recent.waits).rounded(.up))
+        if case let waits = recent.waitSum(), waits.calls > 0 {
+            figures["p99-us"] = Int64(node.statistics.percentile(99, waits).rounded(.up))
         }
         figures[HealthMonitor.startFigure] = node.identity.startMilliseconds
         if node.memory.limitBytes > 0, !node.memory.makesRoomForPeers {
@@ -100,7 +103,7 @@ struct HealthFacts {
         // A process that the cluster has excluded reports only writes-refused. It also lacks peers and quorums, but the
         // advice for those findings would do harm.
         let rules = FindingRule.all.filter { !cluster.isExcluded || $0.code == .writesRefused }
-        let observed = rules.flatMap { rule in rule.findings(self).map { ($0, rule.timing) } }
+        let observed = rules.flatMap { $0.findings(self) }
         let now = node.process.steadyMilliseconds()
         var health = NodeHealth(name: name)
         health.region = settings.text(.region)
@@ -118,9 +121,11 @@ struct HealthFacts {
 struct Observation {
     let evidence: String
     var subject = ""
-    /// If they are set, the next step and the severity replace those of the rule.
+    /// If they are set, the next four replace those of the rule.
     var nextStep: String?
     var severity: Finding.Severity?
+    var timing: FindingHistory.Timing?
+    var isShared: Bool?
     var key: [UInt8]?
     /// How long the condition had held before it was noticed.
     var ageMilliseconds: Int64 = 0
@@ -129,6 +134,22 @@ struct Observation {
 extension [Observation] {
     static func when(_ condition: Bool, _ evidence: @autoclosure () -> String) -> [Observation] {
         condition ? [Observation(evidence: evidence())] : []
+    }
+
+    /// Makes these observations one of the cases of a rule that has several.
+    func about(
+        _ subject: String, _ severity: Finding.Severity? = nil, timing: FindingHistory.Timing? = nil,
+        isShared: Bool? = nil, nextStep: String? = nil
+    ) -> [Observation] {
+        map { seen in
+            var seen = seen
+            seen.subject = subject
+            seen.severity = seen.severity ?? severity
+            seen.timing = timing
+            seen.isShared = isShared
+            seen.nextStep = seen.nextStep ?? nextStep
+            return seen
+        }
     }
 }
 

@@ -8,74 +8,33 @@ import A2PeerWire
 
 let placementRules: [FindingRule] = [
     FindingRule(
-        code: "no-quorum", severity: .critical, isShared: true,
-        meaning: "The node reaches no owner with a quorum for a strong keyspace, so the commands for its keys fail.",
-        nextStep:
-            "bring its voters back, or run A2.KEYSPACE RECOVER if most have lost their disks; see which are down: "
-            + "a2 console :keyspaces"
-    ) { facts in
-        facts.keyspaces.filter { $0.status != nil && !$0.hasQuorum }
-            .observations { _ in "has no quorum" }
-    },
-    FindingRule(
-        code: "keyspace-loading", severity: .warning, meaning: "The node has not opened a strong keyspace yet.",
-        nextStep: "wait; if it lasts, see the log: a2 console :events"
-    ) { facts in facts.keyspaces.filter { $0.status == nil }.observations { _ in "is not open yet" } },
-    FindingRule(
-        code: "keyspace-damaged", severity: .critical,
-        meaning: "The node's files of a strong keyspace are damaged, and it has not repaired them yet.",
-        nextStep: "start the other voters; if none has a good copy, run A2.KEYSPACE RECOVER; see: a2 help strong"
-    ) { facts in
-        facts.keyspaces.filter { $0.status?.damage != nil }.observations { "is damaged: \($0.status?.damage ?? "")" }
-    },
-    FindingRule(
-        code: "voter-down", severity: .warning, isShared: true,
-        meaning:
-            "A voter does not answer the owner of a strong keyspace, or its memory is full. The keyspace therefore "
-            + "survives fewer failures.",
-        nextStep: "start or replace that node, or raise its memory-limit if it is full, before you stop another"
-    ) { facts in
-        facts.keyspaces.filter(\.isOwnedWithoutVoter).observations { keyspace in
-            let full = keyspace.status?.fullVoters ?? []
-            let names = (keyspace.status?.missingVoters.map(\.node) ?? []).sorted().map {
-                facts.name(of: $0) + (full.contains($0) ? " (its memory is full)" : "")
-            }
-            let outlook =
-                switch keyspace.spareNodes {
-                case ..<0: full.isEmpty ? "stops if its owner crashes" : "cannot grow"
-                case 0: "has no vote to spare"
-                case let count: "can lose " + countText(count, "more node")
-                }
-            return "has no vote from \(names.joined(separator: ", ")), and \(outlook)"
-        }
-    },
-    FindingRule(
-        code: .partitionsUnavailable, severity: .critical, isShared: true,
-        meaning: "The node reaches no copy of some partitions, so the commands for their keys fail.",
+        code: .keysUnavailable, severity: .critical, isShared: true,
+        meaning: "The commands for some keys fail, because the node reaches no owner with a quorum for their strong "
+            + "keyspace, or no copy of their partition.",
         nextStep: "start the nodes that are down; see which: a2 console :placement"
     ) { facts in
         let count = facts.placement?.unavailableCount ?? 0
-        return .when(count > 0, countText(count, "partition") + " without a copy in reach")
+        let keyspaces = facts.keyspaces.filter { $0.status != nil && !$0.hasQuorum }.observations(
+            nextStep: "bring its voters back, or run A2.KEYSPACE RECOVER if most have lost their disks; see which are "
+                + "down: a2 console :keyspaces"
+        ) { _ in "has no quorum" }
+        return keyspaces + .when(count > 0, countText(count, "partition") + " without a reachable copy")
     },
     FindingRule(
-        code: "copies-missing", severity: .warning, isShared: true,
-        meaning: "Partitions have fewer live copies in a region than planned.",
+        code: .copiesMissing, severity: .warning, isShared: true,
+        meaning:
+            "Some keys survive fewer failures than planned. Partitions lack live copies in a region, or a voter of "
+            + "a strong keyspace does not answer or has no memory.",
         nextStep: "stop no further node, and see which copies are missing: a2 console :placement"
     ) { facts in
-        guard let placement = facts.placement, case let count = placement.shortCount, count > 0 else { return [] }
+        guard let placement = facts.placement, case let count = placement.shortCount, count > 0 else {
+            return missingVoters(facts)
+        }
         let evidence = "\(countText(count, "partition")) short of \(placement.copies) live copies"
-        return [Observation(evidence: evidence, subject: placement.own.region)]
+        return missingVoters(facts) + [Observation(evidence: evidence, subject: placement.own.region)]
     },
     FindingRule(
-        code: "moves-without-memory", severity: .warning,
-        meaning: "The node has no memory for partitions that the plan gives it.",
-        nextStep: "raise its maxmemory, give it a larger tier, lower its weight, or add a node"
-    ) { facts in
-        let count = facts.placement?.waits.count { $0.reason == .memory } ?? 0
-        return .when(count > 0, "it has no memory for " + countText(count, "planned partition"))
-    },
-    FindingRule(
-        code: "partitions-moving", severity: .warning, meaning: "The node has partitions to take or to drop.",
+        code: .partitionsMoving, severity: .warning, meaning: "The node has partitions to take or to drop.",
         nextStep: "wait, and see what the moves wait for: a2 console :placement"
     ) { facts in
         guard let count = facts.placement?.misplacedCount else { return [] }
@@ -88,16 +47,6 @@ let placementRules: [FindingRule] = [
         return [Observation(evidence: "it has \(countText(count, "partition")) to take or drop\(purpose)")]
     },
     FindingRule(
-        code: "votes-pending", severity: .warning, timing: .after(seconds: 30),
-        meaning:
-            "The node has new copies of some partitions, but too few other holders run to confirm them. Until then it "
-            + "does not count toward their quorum, so quorum commands survive fewer failures.",
-        nextStep: "start the nodes of its region that are down, or remove them with a2 cluster remove"
-    ) { facts in
-        let count = facts.cluster.claimsPending
-        return .when(count > 0, "it waits for a quorum of the holders of " + countText(count, "partition"))
-    },
-    FindingRule(
         code: "placement-uneven", severity: .notice, isShared: true,
         meaning: "The copies, zones and weights of a region do not let the plan spread the data well.",
         nextStep: "see: a2 help spread"
@@ -108,6 +57,24 @@ let placementRules: [FindingRule] = [
     },
 ]
 
+private func missingVoters(_ facts: HealthFacts) -> [Observation] {
+    facts.keyspaces.filter(\.isOwnedWithoutVoter).observations(
+        nextStep: "start or replace that node, or raise its memory-limit if it is full, before you stop another"
+    ) { keyspace in
+        let full = keyspace.status?.fullVoters ?? []
+        let names = (keyspace.status?.missingVoters.map(\.node) ?? []).sorted().map {
+            facts.name(of: $0) + (full.contains($0) ? " (its memory is full)" : "")
+        }
+        let outlook =
+            switch keyspace.spareNodes {
+            case ..<0: full.isEmpty ? "stops if its owner crashes" : "cannot grow"
+            case 0: "has no vote to spare"
+            case let count: "can lose " + countText(count, "more node")
+            }
+        return "has no vote from \(names.joined(separator: ", ")), and \(outlook)"
+    }
+}
+
 extension KeyspaceReport {
     fileprivate var isOwnedWithoutVoter: Bool {
         status.map { $0.role == .owner && !$0.missingVoters.isEmpty && $0.canCommit } ?? false
@@ -116,12 +83,13 @@ extension KeyspaceReport {
 
 extension [KeyspaceReport] {
     /// One dead node can affect a thousand keyspaces, so only the first few are named.
-    fileprivate func observations(_ text: (KeyspaceReport) -> String) -> [Observation] {
+    func observations(nextStep: String, _ text: (KeyspaceReport) -> String) -> [Observation] {
         let namedMax = 5
         return prefix(namedMax).enumerated().map { place, report in
             let name = report.keyspace.definition.name
             let rest = place == namedMax - 1 && count > namedMax ? "; \(count - namedMax) more are affected" : ""
-            return Observation(evidence: "the keyspace \(name) \(text(report))\(rest)", subject: name)
+            return Observation(
+                evidence: "the keyspace \(name) \(text(report))\(rest)", subject: name, nextStep: nextStep)
         }
     }
 }

@@ -1,4 +1,4 @@
-/// The findings about a node's peers: links, lag, and differences.
+/// The findings about a node's peers: links, absences, and differences.
 import A2Backlog
 import A2Base
 import A2CRDT
@@ -49,21 +49,27 @@ let replicationRules: [FindingRule] = [
     },
     FindingRule(
         code: .linkDown, severity: .warning,
-        meaning: "Two members have no link. Both accept writes, and merge them later.",
+        meaning:
+            "Two members have no link. Both accept writes, and merge them later. Also reported for a link that has "
+            + "closed three times within a minute, last within 15 seconds.",
         nextStep: ClusterHealth.linkAdvice
-    ) { facts in facts.peers.filter { !$0.isInTouch && !facts.isUnreachable($0) }.map(facts.missingLink) },
-    FindingRule(
-        code: "node-stalled", severity: .warning, isShared: true,
-        meaning: "A member is running, but does not apply or sync writes, or loses packets. Others serve its keys.",
-        nextStep: "unless that node reports disk-slow, check the network to it for packet loss and a wrong MTU"
     ) { facts in
-        facts.peers.filter(\.isStalled).map { peer in
-            Observation(
-                evidence: "\(peer.name) is stalled", subject: peer.name, nextStep: facts.causeOfDelay(with: peer))
+        facts.peers.filter { !facts.isUnreachable($0) }.compactMap { peer in
+            peer.isInTouch ? facts.flappingLink(with: peer) : facts.missingLink(with: peer)
         }
     },
     FindingRule(
-        code: "link-tunnelled", severity: .notice,
+        code: .nodeStalled, severity: .warning, isShared: true,
+        meaning: "A member is running, but does not apply or sync writes, or loses packets. Others serve its keys.",
+        nextStep: "check the network to that node for packet loss and a wrong MTU"
+    ) { facts in
+        facts.peers.filter(\.isStalled).map { peer in
+            Observation(
+                evidence: "\(peer.name) is stalled", subject: peer.name, nextStep: facts.adviceForFullDisk(of: peer))
+        }
+    },
+    FindingRule(
+        code: .linkTunnelled, severity: .notice,
         meaning: "Two members reach each other only through a third, which adds latency and a point of failure.",
         nextStep: "repair the network between them; the link then returns to the direct path"
     ) { facts in
@@ -74,7 +80,7 @@ let replicationRules: [FindingRule] = [
         }
     },
     FindingRule(
-        code: "peer-port-closed", severity: .notice, isShared: true,
+        code: .peerPortClosed, severity: .notice, isShared: true,
         meaning: "A member cannot be dialled, and opens the connections itself. Two such members cannot link directly.",
         nextStep: "nothing, if PEER is behind NAT. Otherwise check its firewall and its option advertise"
     ) { facts in
@@ -83,51 +89,29 @@ let replicationRules: [FindingRule] = [
         }
     },
     FindingRule(
-        code: "link-flapping", severity: .warning,
-        meaning: "The link from a running member has closed three times within a minute, last within 15 seconds.",
-        nextStep: "check the network between them, and any proxy or firewall; see why it closed: a2 console :events"
-    ) { facts in
-        facts.peers.filter(\.isInTouch).compactMap { peer in
-            let ages = facts.node.health.linkLosses(with: peer.replica).map { facts.steadyMilliseconds - $0 }
-            guard case let count = ages.count(where: { $0 < 60_000 }), count >= 3, ages[ages.count - 1] < 15_000 else {
-                return nil
-            }
-            return Observation(
-                evidence: "its link with \(peer.name) has closed \(count) times in a minute", subject: peer.name)
-        }
-    },
+        code: .memberAwaited, severity: .warning, isShared: true,
+        meaning:
+            "Work that needs every member waits for one that is down or behind. A new node is not counted yet; merge "
+            + "metadata has grown for two minutes; new copies of partitions have had no vote for 30 seconds; or values "
+            + "cannot move to the tier, so that the node rejects writes or evicts. If deletions have had to be "
+            + "forgotten, a value that the member has set meanwhile returns with it; that finding stays for ten minutes.",
+        nextStep: "bring back the member that is down or behind, or remove it with a2 cluster remove"
+    ) { joiningMembers($0) + keptMetadata($0) + pendingVotes($0) + unsettledValues($0) + forgottenDeletions($0) },
     FindingRule(
-        code: .memberJoining, severity: .warning, isShared: true,
-        meaning: "Not every member counts a new node yet, or a node that has taken a new replica id after a crash.",
-        nextStep: "start any member that is down, and check that all members reach it"
-    ) { facts in
-        facts.peers.filter { $0.membership == "joining" }.map {
-            Observation(evidence: "\($0.name) is joining", subject: $0.name)
-        }
-    },
-    FindingRule(
-        code: "catching-up", severity: .warning, meaning: "The node is fetching writes that it has missed.",
+        code: .catchingUp, severity: .warning,
+        meaning: "The node is fetching writes that it has missed, or has not opened a strong keyspace yet.",
         nextStep: "wait, and see the progress: a2 console :lag"
     ) { facts in
+        let keyspaces = facts.keyspaces.filter { $0.status == nil }.observations(
+            nextStep: "wait; if it lasts, see the log: a2 console :events"
+        ) { _ in "is not open yet" }
         // A full disk pauses replication, so waiting would not help.
-        if facts.node.diskGate != nil { return [] }
+        if facts.node.diskGate != nil { return keyspaces }
         let names = facts.peers.filter { $0.incoming == .syncing && facts.node.parked.isEmpty }.map(\.name)
         return .when(
             !names.isEmpty || facts.cluster.freshness == .behindSinceSeparation,
             "it is catching up with " + (names.isEmpty ? "the other holders" : names.joined(separator: ", ")))
-    },
-    FindingRule(
-        code: "replication-lag", severity: .warning,
-        meaning: "The node is five seconds or more behind a peer, so its clients read old values.",
-        nextStep:
-            "check the load and the clocks of both nodes, and the bandwidth between them; see all links: a2 console :lag"
-    ) { facts in
-        facts.peers.compactMap { peer in
-            guard peer.isInTouch, peer.incoming == .up, let lag = peer.lagMilliseconds, lag >= 5000 else { return nil }
-            return Observation(
-                evidence: "it is \(String(roughMilliseconds: lag)) behind \(peer.name)", subject: peer.name,
-                nextStep: facts.causeOfDelay(with: peer))
-        }
+            + keyspaces
     },
     FindingRule(
         code: .healthUnknown, severity: .warning, timing: .after(seconds: 10), isShared: true,
@@ -139,21 +123,6 @@ let replicationRules: [FindingRule] = [
             $0.isInTouch && facts.peerReports[$0.replica] == nil && facts.node.diskGate == nil
         }
         return silent.map { Observation(evidence: "\($0.name) sends no health report", subject: $0.name) }
-    },
-    FindingRule(
-        code: "stability-stalled", severity: .warning, timing: .after(seconds: 60), isShared: true,
-        meaning: "A member has not confirmed the writes of the last minute, so merge metadata grows on all nodes.",
-        nextStep: "bring that member back, or remove it"
-    ) { facts in
-        guard let slowest = facts.cluster.slowest, facts.cluster.stableUnixMilliseconds > 0 else { return [] }
-        guard facts.unixMilliseconds - facts.cluster.stableUnixMilliseconds > 60_000 else { return [] }
-        let name = facts.name(of: slowest)
-        return [
-            Observation(
-                evidence: "merge metadata is kept for \(name)",
-                nextStep: "bring \(name) back. If it is gone for good, and its unsent writes with it: "
-                    + "a2 cluster remove \(name.shellWord)")
-        ]
     },
     FindingRule(
         code: "clock-behind", severity: .warning,
@@ -210,65 +179,92 @@ let replicationRules: [FindingRule] = [
             "\(facts.cluster.excludedProcess) runs on a clone or an outdated copy of that node's data directory")
     },
     FindingRule(
-        code: "node-refused", severity: .warning, timing: .after(seconds: 12), isShared: true,
-        meaning:
-            "A new node has joined an expelled one that still runs. The members refuse it, and get none of its writes.",
+        code: .nodeRefused, severity: .warning, timing: .after(seconds: 12), isShared: true,
+        meaning: "The members keep refusing a node, and get none of its writes. It has joined an expelled node that "
+            + "still runs; or it has founded another cluster, which is critical.",
         nextStep: "stop the expelled node. Move the clients of the new one to members, and \(Refusal.rejoinAdvice)"
-    ) { .when($0.recent[.outsiderContacts] > 0, "\($0.cluster.outsider) has joined an expelled node") },
+    ) { facts in
+        let other = [Observation].when(
+            facts.recent[.clusterConflicts] > 0, "a node with another cluster id contacts it")
+        return .when(facts.recent[.outsiderContacts] > 0, "\(facts.cluster.outsider) has joined an expelled node")
+            + other.about(
+                "cluster", .critical, isShared: false,
+                nextStep: "its log names both clusters, and explains how to copy the keys: a2 console :events")
+    },
     FindingRule(
-        code: "other-cluster", severity: .critical, timing: .after(seconds: 12),
-        meaning: "The node keeps meeting a node that has founded another cluster. Their data does not merge.",
-        nextStep: "its log names both clusters, and explains how to copy the keys: a2 console :events"
-    ) { .when($0.recent[.clusterConflicts] > 0, "a node with another cluster id contacts it") },
-    FindingRule(
-        code: "keys-disputed", severity: .critical, timing: .after(seconds: 3),
+        code: .keysDiverged, severity: .warning, timing: .lingering(seconds: 600),
         meaning:
-            "Copies of a key differ although they have the same writes, and no value has a majority of the holders. Nothing was changed.",
-        nextStep:
-            "compare the values with A2.DISPUTES LIST, and run A2.DISPUTES TAKE on the node that has the wrong ones",
-        check: disputedKeys),
-    FindingRule(
-        code: "keys-diverged", severity: .warning, timing: .lingering(seconds: 600),
-        meaning:
-            "Keys differed between nodes that had the same writes. They are repaired, unless keys-disputed is reported too.",
+            "Keys differed between nodes that had the same writes, and were repaired. If no value has a majority of "
+            + "the holders, nothing is changed, and this is critical until you decide with A2.DISPUTES TAKE.",
         nextStep: "this is a bug or faulty memory; send a report to the maintainers: a2 report -o report.tgz"
-    ) {
-        .when(
-            $0.recent[.divergedKeys] > 0,
-            "since its start it has found " + countText(Int(clamping: $0.cluster.divergedKeys), "diverged key"))
+    ) { facts in
+        let count = Int(clamping: facts.cluster.divergedKeys)
+        return disputedKeys(facts).about("disputed", .critical, timing: .after(seconds: 3))
+            + .when(facts.recent[.divergedKeys] > 0, "since its start it has found " + countText(count, "diverged key"))
     },
     FindingRule(
-        code: "deletions-forgotten", severity: .warning, timing: .lingering(seconds: 600),
-        meaning: "A member has not confirmed the latest deletions, and the oldest no longer fit their share of the "
-            + "memory. If that member has set such a key meanwhile, its value returns with it.",
-        nextStep: "bring back or remove the member that is unreachable or behind. If it has served clients meanwhile, "
-            + "clear the cache once it is back; see: a2 help cache"
-    ) {
-        .when(
-            $0.node.deletions.forgottenUnixMilliseconds > max($0.cluster.stableUnixMilliseconds, 0),
-            "since its start it has forgotten " + countText(Int(clamping: $0.node.deletions.forgottenCount), "deletion")
-                + ", with \(String(humanBytes: $0.node.memory.share(of: .deletions))) to remember them")
-    },
-    FindingRule(
-        code: "deletion-wins-inactive", severity: .warning, isShared: true,
-        meaning: "The option deletion-wins is set, but needs format level 4. A concurrent write still undoes a logout.",
-        nextStep: "raise the format level: a2 cluster upgrade"
-    ) {
-        // During a rolling upgrade the finding would hold up the next node, and nothing could be done about it.
-        .when(
-            !$0.node.declaresDeletions && !$0.settings.list(.deletionWins).isEmpty && !$0.peers.isEmpty
-                && $0.peers.allSatisfy { $0.formats.readable >= .fourth },
-            "the format level is \($0.node.backlog.formatLevel)")
-    },
-    FindingRule(
-        code: "settings-differ", severity: .notice, isShared: true,
-        meaning: "The nodes differ in their version, or in an option that clients depend on, such as fsync.",
+        code: .settingsDiffer, severity: .notice, isShared: true,
+        meaning: "The nodes differ in their version, or in an option that clients depend on, such as fsync. This is "
+            + "a warning if a node with a smaller maxmemory evicts keys for which its peers have room, because an "
+            + "eviction deletes a key on every node.",
         nextStep:
-            "unless a change is being rolled out, give all nodes the same value; see all differences: a2 cluster config diff",
-        check: differingSettings),
+            "unless a change is being rolled out, give all nodes the same value; see all differences: a2 cluster config diff"
+    ) { facts in
+        let early = [Observation].when(!facts.cluster.evictionWarning.isEmpty, facts.cluster.evictionWarning).about(
+            "maxmemory", .warning,
+            nextStep: "give all nodes the same maxmemory; compare them: a2 cluster config get maxmemory")
+        return early + differingSettings(facts).filter { $0.subject != early.first?.subject }
+    },
 ]
 
-@Sendable
+private func joiningMembers(_ facts: HealthFacts) -> [Observation] {
+    facts.peers.filter { $0.membership == "joining" }.map {
+        Observation(
+            evidence: "\($0.name) is joining", subject: $0.name,
+            nextStep: "start any member that is down, and check that all members reach it")
+    }
+}
+
+private func keptMetadata(_ facts: HealthFacts) -> [Observation] {
+    guard let slowest = facts.cluster.slowest, facts.cluster.stableUnixMilliseconds > 0,
+        facts.unixMilliseconds - facts.cluster.stableUnixMilliseconds > 60_000
+    else { return [] }
+    let name = facts.name(of: slowest)
+    return [
+        Observation(
+            evidence: "merge metadata is kept for \(name)", subject: "metadata",
+            nextStep: "bring \(name) back. If it is gone for good, and its unsent writes with it: "
+                + "a2 cluster remove \(name.shellWord)", timing: .after(seconds: 60))
+    ]
+}
+
+private func pendingVotes(_ facts: HealthFacts) -> [Observation] {
+    let count = facts.cluster.claimsPending
+    return [Observation].when(count > 0, "it waits for a quorum of the holders of " + countText(count, "partition"))
+        .about("votes", timing: .after(seconds: 30), isShared: false)
+}
+
+private func unsettledValues(_ facts: HealthFacts) -> [Observation] {
+    let isWaiting = facts.node.memory.isFullOfUnsettledValues && !facts.node.memory.awaitsSettling
+    return [Observation].when(
+        isWaiting,
+        "\(String(humanBytes: facts.node.memory.unsettledBytes)) of its values wait for another member before they can "
+            + "move to its tier"
+    ).about(
+        "tier", isShared: false, nextStep: "bring back or replace the member that is down or lags, or raise maxmemory")
+}
+
+private func forgottenDeletions(_ facts: HealthFacts) -> [Observation] {
+    [Observation].when(
+        facts.node.deletions.forgottenUnixMilliseconds > max(facts.cluster.stableUnixMilliseconds, 0),
+        "since its start it has forgotten " + countText(Int(clamping: facts.node.deletions.forgottenCount), "deletion")
+            + ", with \(String(humanBytes: facts.node.memory.share(of: .deletions))) to remember them"
+    ).about(
+        "deletions", timing: .lingering(seconds: 600), isShared: false,
+        nextStep: "bring back or remove the member that is unreachable or behind. If it has served clients meanwhile, "
+            + "clear the cache once it is back; see: a2 help caches-and-sessions")
+}
+
 private func disputedKeys(_ facts: HealthFacts) -> [Observation] {
     let disputes = facts.cluster.disputes
     guard let first = disputes.differences.first else { return [] }
@@ -285,7 +281,7 @@ private func disputedKeys(_ facts: HealthFacts) -> [Observation] {
 }
 
 extension ClusterReport.Peer {
-    fileprivate var isInTouch: Bool { outgoing == .up && incoming != .down && !isSuspected }
+    var isInTouch: Bool { outgoing == .up && incoming != .down && !isSuspected }
     fileprivate var isSuspected: Bool { health == PeerCondition.suspect.name || health == PeerCondition.dead.name }
     fileprivate var isDisabled: Bool { reason?.hasPrefix("A2.LINK") == true }
 }
@@ -304,7 +300,7 @@ extension HealthFacts {
     fileprivate func missingLink(with peer: ClusterReport.Peer) -> Observation {
         Observation(
             evidence: "no link with \(peer.name)" + (peer.reason.map { ": " + firstSentence(of: $0) } ?? ""),
-            subject: peer.name, nextStep: commandsToEnable([peer]) ?? causeOfDelay(with: peer),
+            subject: peer.name, nextStep: commandsToEnable([peer]) ?? adviceForFullDisk(of: peer),
             ageMilliseconds: peer.silentMilliseconds ?? 0)
     }
 
@@ -313,18 +309,20 @@ extension HealthFacts {
         return lines.isEmpty ? nil : "to end it: a2 console" + lines.joined()
     }
 
-    /// Names a finding on this node or the peer that explains trouble on their link; nil if there is none. A node with
-    /// a slow disk or a refused clock looks like a bad network.
-    fileprivate func causeOfDelay(with peer: ClusterReport.Peer) -> String? {
-        let codes: [Finding.Code] = peer.isInTouch ? [.writesRefused, .notReady, "script-slow"] : []
-        for case let end? in [node.health.latest?.health, peerReports[peer.replica]?.health] {
-            guard let code = ([.diskFull, .openFilesExhausted, .diskSlow, .cpuStarved] + codes).first(where: end.has)
-            else {
-                continue
-            }
-            return "this follows from \(code) on \(end.name)"
+    /// The report that would explain the trouble with such a peer may have expired.
+    fileprivate func adviceForFullDisk(of peer: ClusterReport.Peer) -> String? {
+        hadFullDisk(peer) ? "\(peer.name) last reported disk-full, which ends its links: free its disk" : nil
+    }
+
+    fileprivate func flappingLink(with peer: ClusterReport.Peer) -> Observation? {
+        let ages = node.health.linkLosses(with: peer.replica).map { steadyMilliseconds - $0 }
+        guard case let count = ages.count(where: { $0 < 60_000 }), count >= 3, ages[ages.count - 1] < 15_000 else {
+            return nil
         }
-        return hadFullDisk(peer) ? "\(peer.name) last reported disk-full, which ends its links: free its disk" : nil
+        return Observation(
+            evidence: "its link with \(peer.name) has closed \(count) times in a minute", subject: peer.name,
+            nextStep: "check the network between them, and any proxy or firewall; see why it closed: a2 console :events"
+        )
     }
 }
 
@@ -352,7 +350,6 @@ private func isolation(_ facts: HealthFacts) -> [Observation] {
     ]
 }
 
-@Sendable
 private func differingSettings(_ facts: HealthFacts) -> [Observation] {
     let peers = facts.peerHealth
     return facts.comparedSettings.sorted(by: <).compactMap { option, own in

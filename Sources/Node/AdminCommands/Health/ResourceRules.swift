@@ -1,4 +1,4 @@
-/// The findings about a node's readiness, CPU, memory, tier, disk and quotas, and about a Redis server that it follows.
+/// The findings about a node's readiness, CPU, memory, disk and quotas, and about a Redis server that it follows.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -35,7 +35,7 @@ let resourceRules: [FindingRule] = [
         return [Observation(evidence: withoutCode(obstacle.text), nextStep: advice)]
     },
     FindingRule(
-        code: "directory-lost", severity: .critical,
+        code: .directoryLost, severity: .critical,
         meaning: "The data directory is gone or not writable. The node ends when it needs its next file.",
         nextStep:
             "mount it again or restore its permissions, and do not restart the node before that. If its files are "
@@ -55,13 +55,15 @@ let resourceRules: [FindingRule] = [
     FindingRule(
         code: .cpuStarved, severity: .warning,
         meaning:
-            "The process has twice had to wait a second or more for the CPU, so its clients and peers find it slow or silent.",
-        nextStep: "check the CPU limit of its container, the load of its machine, and swapping. Do not replace the node"
+            "The process has had to wait for the CPU: twice for a second, or for 200 ms in five of the last ten seconds. "
+            + "Its clients and peers find it slow or silent.", nextStep: starvationAdvice
     ) { facts in
-        .when(
-            facts.recent.lateCount >= 2 && !facts.disk.diskIsSlow && facts.cluster.stall?.isOfDisk != true,
-            "its process did not run for \(String(roughMilliseconds: facts.recent.lateMilliseconds)) of the last \(String(roughMilliseconds: facts.recent.milliseconds))"
-        )
+        let recent = facts.recent
+        return .when(
+            (recent.lateCount >= 5 || recent.lateCount >= 2 && recent.lateMilliseconds >= 1600)
+                && !facts.disk.diskIsSlow && facts.cluster.stall?.isOfDisk != true,
+            "its process did not run for \(String(roughMilliseconds: recent.lateMilliseconds)) of the last "
+                + String(roughMilliseconds: recent.milliseconds))
     },
     FindingRule(
         code: .writesRefused, severity: .critical,
@@ -72,7 +74,7 @@ let resourceRules: [FindingRule] = [
         return [Observation(evidence: withoutCode(gate.text))]
     },
     FindingRule(
-        code: "quotas-denied", severity: .critical, timing: .after(seconds: 10),
+        code: .quotasDenied, severity: .critical, timing: .after(seconds: 10),
         meaning:
             "The node denies all requests to strict rate limits. Either it is new and some node has not released a share "
             + "for it, or it reaches no majority. As a warning: it denies some, while a member that it cannot reach holds "
@@ -84,85 +86,15 @@ let resourceRules: [FindingRule] = [
     FindingRule(
         code: .memoryFull, severity: .critical,
         meaning:
-            "The node has reached maxmemory and can neither evict nor spill, so writes fail. A cache that evicts is healthy.",
+            "The node has reached maxmemory and can neither evict nor spill, so writes fail. A cache that evicts is "
+            + "healthy. Or something else does not fit into the process: the writes of its peers, which then wait while "
+            + "this node shows old values; a search index, whose queries fail until there is room; or, as a warning, "
+            + "partitions that the plan gives it.",
         nextStep: memoryAdvice
-    ) { .when($0.isMemoryFull, "it rejects writes, with \($0.memoryText)") },
-    FindingRule(
-        code: "merge-stalled", severity: .critical,
-        meaning:
-            "The writes of the peers do not fit into the memory of the process, as after a network partition in which "
-            + "each side has filled it. They wait at the peers, and this node shows old values meanwhile.",
-        nextStep: "raise memory-limit on each node, or delete keys through each; see what fills it: a2 console :memory"
     ) { facts in
-        let waiting = facts.node.memory.unmergedBytes.load(ordering: .relaxed)
-        let dataLimitBytes = MemoryShares.limitBytes(forData: facts.node.memory.dataBytes + waiting)
-        let neededBytes = max(dataLimitBytes, facts.settings.memoryShares.processBytes + waiting)
-        let amount = waiting > 0 ? ", and needs a memory-limit of at least \(neededBytes >> 20 + 2)mb" : ""
-        let votes = facts.keyspaces.contains { $0.status?.lacksMemory == true } ? " and casts no vote" : ""
-        return .when(
-            waiting > 0 || facts.node.memory.stallsPeers && facts.node.memberNodes.count > 1,
-            "it takes no data from its peers\(votes), with \(facts.memoryText)\(amount)")
+        .when(facts.isMemoryFull, "it rejects writes, with \(facts.memoryText)") + stalledMerges(facts)
+            + indexesWithoutMemory(facts) + movesWithoutMemory(facts)
     },
-    FindingRule(
-        code: "index-too-large", severity: .critical,
-        meaning:
-            "A search index does not fit into the memory of the process, so its queries fail on this node. The node builds "
-            + "it again once there is room.",
-        nextStep: "raise memory-limit, delete keys, or drop the index with FT.DROPINDEX"
-    ) { facts in
-        facts.node.indexes.contents.indexes.compactMap { index in
-            index.shortageText(on: facts.node).map { text in
-                let name = Culprit.escaped(index.name)
-                return Observation(evidence: "queries of \(name) fail: \(text)", subject: name)
-            }
-        }
-    },
-    FindingRule(
-        code: .memoryLow, severity: .warning,
-        meaning: "The node has used 90% of maxmemory under the policy noeviction, or of the machine's without a limit.",
-        nextStep: memoryAdvice
-    ) { .when($0.freeMemoryBytes != nil && $0.isNearMemoryLimit && !$0.isMemoryFull, "it has \($0.memoryText)") },
-    FindingRule(
-        code: "tier-low", severity: .warning,
-        meaning: "The tier is 90% full under the policy noeviction. Once it is full, memory fills and writes fail.",
-        nextStep: "free or enlarge its file system, restart the node with a larger tier-size, or delete keys"
-    ) { facts in
-        guard facts.node.memory.evictionPolicy == .noEviction, let tier = facts.node.memory.tier?.statistics else {
-            return []
-        }
-        return .when(
-            tier.liveBytes >= tier.liveBytesMax / 10 * 9 && (tier.liveBytes > 0 || tier.fileBytesMax == tier.fileBytes),
-            "its tier has \(String(humanBytes: tier.liveBytes)) in use, and room for "
-                + "\(String(humanBytes: max(tier.liveBytesMax - tier.liveBytes, 0))) more")
-    },
-    FindingRule(
-        code: "tier-unsettled", severity: .warning,
-        meaning:
-            "Memory is full of values that can move to the tier only once every member has their writes. The node rejects writes, or evicts.",
-        nextStep: "bring back or replace the member that is down or lags, or raise maxmemory"
-    ) { facts in
-        let bytes = String(humanBytes: facts.node.memory.unsettledBytes)
-        return .when(
-            facts.node.memory.isFullOfUnsettledValues && !facts.node.memory.awaitsSettling,
-            "\(bytes) of its values wait for another member before they can move to its tier")
-    },
-    FindingRule(
-        code: "tier-blocking", severity: .warning,
-        meaning:
-            "Commands have read values from the tier without naming their keys beforehand, as a script can. Other "
-            + "commands have waited for these reads for a fifth of the time.",
-        nextStep: "pass all keys of scripts in KEYS, avoid SORT with BY or GET, or raise maxmemory"
-    ) { facts in
-        let milliseconds = facts.recent[.blockingLoadMicroseconds] / 1000
-        return .when(
-            !facts.node.isLoading && milliseconds >= 1000 && milliseconds >= facts.recent.milliseconds / 5,
-            "commands have waited \(milliseconds) ms for its tier \(facts.recentText)")
-    },
-    FindingRule(
-        code: "evicting-early", severity: .warning,
-        meaning: "The node evicts keys for which its peers have room. An eviction deletes a key on every node.",
-        nextStep: "give all nodes the same maxmemory; compare them: a2 cluster config get maxmemory"
-    ) { .when(!$0.cluster.evictionWarning.isEmpty, $0.cluster.evictionWarning) },
     FindingRule(
         code: .diskFull, severity: .critical,
         meaning:
@@ -189,17 +121,6 @@ let resourceRules: [FindingRule] = [
         return [Observation(evidence: cause + ", so it rejects writes and will fall behind its peers")]
     },
     FindingRule(
-        code: "disk-low", severity: .warning,
-        meaning: "Less than a tenth of the disk and 16 GB is free, or less than the next snapshot needs.",
-        nextStep: diskAdvice
-    ) { facts in
-        guard let space = facts.disk.diskSpace else { return [] }
-        return .when(
-            space.isLow && facts.node.diskGate == nil,
-            "only \(String(humanBytes: space.freeBytes)) of \(String(humanBytes: space.totalBytes)) is free on its disk"
-        )
-    },
-    FindingRule(
         code: .diskSlow, severity: .critical, meaning: "Writes have waited seconds for the disk.",
         nextStep: "check the load of the disk, and the kernel log"
     ) { facts in
@@ -210,10 +131,16 @@ let resourceRules: [FindingRule] = [
         return .when(facts.cluster.stall == .recentlyStuckDisk, "its disk was stuck a moment ago")
     },
     FindingRule(
-        code: "files-damaged", severity: .critical,
-        meaning: "A snapshot or the log is unreadable, and no new snapshot has replaced it yet.",
+        code: .filesDamaged, severity: .critical,
+        meaning: "A snapshot, the log or the files of a strong keyspace are unreadable, and the node has not replaced "
+            + "them yet.",
         nextStep: "do not restart the node before this ends; check its disk"
-    ) { .when($0.disk.damage != nil, $0.disk.damage ?? "") },
+    ) { facts in
+        let keyspaces = facts.keyspaces.filter { $0.status?.damage != nil }.observations(
+            nextStep: "start the other voters; if none has a good copy, run A2.KEYSPACE RECOVER; see: a2 help strong"
+        ) { "is damaged: \($0.status?.damage ?? "")" }
+        return .when(facts.disk.damage != nil, facts.disk.damage ?? "") + keyspaces
+    },
     FindingRule(
         code: .snapshotFailed, severity: .warning, meaning: "The last snapshot has failed, so the log keeps growing.",
         nextStep: "remove the cause that :events shows, and try again: a2 console @NODE BGSAVE"
@@ -254,41 +181,14 @@ let resourceRules: [FindingRule] = [
         ]
     },
     FindingRule(
-        code: "move-cancelled", severity: .warning, isShared: true,
-        meaning: "A move from a Redis server was cancelled, so its stale copy rejects the writes of clients.",
-        nextStep: "once no client uses both sides, open the copy: a2 console REPLICAOF NO ONE"
-    ) { facts in
-        let all = 0..<facts.node.configuration.selectableCount
-        let closed = all.filter(facts.node.cluster.source.isClosed).map { "\($0)" }
-        if closed.isEmpty { return [] }
-        let place = closed.count == all.count ? "all databases" : "database " + closed.joined(separator: ", ")
-        return [Observation(evidence: "writes are rejected in \(place)")]
-    },
-    FindingRule(
-        code: "move-unfinished", severity: .warning, isShared: true,
-        meaning: "A move from a Redis server, or back to it, is under way.", nextStep: "a2 migrate continues the move"
-    ) { facts in
-        let source = facts.node.cluster.source.report
-        guard let order = source.order, let migration = source.migration else { return [] }
-        let name = facts.name(of: order.node)
-        if facts.hasDeparted(order.node) {
-            let effect = migration.phase.stance == .holds ? ", so commands FAIL" : ""
-            return [
-                Observation(
-                    evidence: "\(name) ran the move with \(order.address), and is no longer a member\(effect)",
-                    nextStep: "repeat a2 migrate with --force, and with --into another node")
-            ]
-        }
-        let evidence =
-            switch migration.phase.stance {
-            case .forwards: "commands are forwarded to \(order.address) until \(name) switches"
-            case .holds: "commands WAIT until \(name) ends the switch with \(order.address)"
-            case .serves: "\(name) copies the data back to \(order.address)"
-            }
-        return [Observation(evidence: evidence)]
-    },
+        code: .moveUnfinished, severity: .warning, isShared: true,
+        meaning: "A move from a Redis server, or back to it, is under way. Or it was cancelled, and its stale copy "
+            + "rejects the writes of clients.", nextStep: "a2 migrate continues the move"
+    ) { unfinishedMove($0) + cancelledMove($0) },
 ]
 
+let starvationAdvice =
+    "check the CPU limit of its container, the load of its machine, and swapping. Do not replace the node"
 let memoryAdvice =
     "raise maxmemory and any memory-limit, choose a maxmemory-policy, or delete keys; see what fills it: a2 console :memory"
 let diskAdvice = "free space in the file system of its data directory, or enlarge it"
@@ -304,18 +204,18 @@ extension HealthFacts {
 
     /// Whether memory is above 90% of the limit. A tier normally keeps the memory at 90%, so with a tier the threshold
     /// is 95%, and counts only once nothing more can be spilled.
-    fileprivate var isNearMemoryLimit: Bool {
+    var isNearMemoryLimit: Bool {
         node.memory.hasTier
             ? !node.memory.canSpill && node.memory.isAbove(.writer) : usedBytes > memoryLimitBytes / 10 * 9
     }
 
     /// Whether memory is exhausted, or nearly full with writes recently refused. Expiry makes room for a moment, so a
     /// full node is not always above its limit.
-    fileprivate var isMemoryFull: Bool {
+    var isMemoryFull: Bool {
         node.memory.isExhausted || recent[.writesWithoutMemory] > 0 && isNearMemoryLimit
     }
 
-    fileprivate var memoryText: String {
+    var memoryText: String {
         "\(String(humanBytes: usedBytes)) of \(String(humanBytes: memoryLimitBytes)) of memory in use"
     }
 
@@ -355,4 +255,69 @@ private func deniedQuotas(_ facts: HealthFacts) -> [Observation] {
     }
     guard !names.isEmpty, quotas.deniesNeedlessly(raw: raw) else { return [] }
     return [Observation(evidence: "it denies requests to rate limits whose tokens are on \(names)", severity: .warning)]
+}
+
+private func unfinishedMove(_ facts: HealthFacts) -> [Observation] {
+    let source = facts.node.cluster.source.report
+    guard let order = source.order, let migration = source.migration else { return [] }
+    let name = facts.name(of: order.node)
+    if facts.hasDeparted(order.node) {
+        let effect = migration.phase.stance == .holds ? ", so commands FAIL" : ""
+        return [
+            Observation(
+                evidence: "\(name) ran the move with \(order.address), and is no longer a member\(effect)",
+                nextStep: "repeat a2 migrate with --force, and with --into another node")
+        ]
+    }
+    let evidence =
+        switch migration.phase.stance {
+        case .forwards: "commands are forwarded to \(order.address) until \(name) switches"
+        case .holds: "commands WAIT until \(name) ends the switch with \(order.address)"
+        case .serves: "\(name) copies the data back to \(order.address)"
+        }
+    return [Observation(evidence: evidence)]
+}
+
+private func cancelledMove(_ facts: HealthFacts) -> [Observation] {
+    let all = 0..<facts.node.configuration.selectableCount
+    let closed = all.filter(facts.node.cluster.source.isClosed).map { "\($0)" }
+    if closed.isEmpty { return [] }
+    let place = closed.count == all.count ? "all databases" : "database " + closed.joined(separator: ", ")
+    return [
+        Observation(
+            evidence: "the move was cancelled, and writes are rejected in \(place)", subject: "cancelled",
+            nextStep: "once no client uses both sides, open the copy: a2 console REPLICAOF NO ONE")
+    ]
+}
+
+private func stalledMerges(_ facts: HealthFacts) -> [Observation] {
+    let waiting = facts.node.memory.unmergedBytes.load(ordering: .relaxed)
+    guard waiting > 0 || facts.node.memory.stallsPeers && facts.node.memberNodes.count > 1 else { return [] }
+    let dataLimitBytes = MemoryShares.limitBytes(forData: facts.node.memory.dataBytes + waiting)
+    let neededBytes = max(dataLimitBytes, facts.settings.memoryShares.processBytes + waiting)
+    let amount = waiting > 0 ? ", and needs a memory-limit of at least \(neededBytes >> 20 + 2)mb" : ""
+    let votes = facts.keyspaces.contains { $0.status?.lacksMemory == true } ? " and casts no vote" : ""
+    return [
+        Observation(
+            evidence: "it takes no data from its peers\(votes), with \(facts.memoryText)\(amount)", subject: "peers",
+            nextStep:
+                "raise memory-limit on each node, or delete keys through each; see what fills it: a2 console :memory")
+    ]
+}
+
+private func indexesWithoutMemory(_ facts: HealthFacts) -> [Observation] {
+    facts.node.indexes.contents.indexes.compactMap { index in
+        index.shortageText(on: facts.node).map { text in
+            let name = Culprit.escaped(index.name)
+            return Observation(
+                evidence: "queries of \(name) fail: \(text)", subject: "index " + name,
+                nextStep: "raise memory-limit, delete keys, or drop the index with FT.DROPINDEX")
+        }
+    }
+}
+
+private func movesWithoutMemory(_ facts: HealthFacts) -> [Observation] {
+    let count = facts.placement?.waits.count { $0.reason == .memory } ?? 0
+    return [Observation].when(count > 0, "it has no memory for " + countText(count, "planned partition")).about(
+        "partitions", .warning, nextStep: "raise its maxmemory, give it a larger tier, lower its weight, or add a node")
 }

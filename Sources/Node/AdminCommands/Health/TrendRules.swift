@@ -8,25 +8,45 @@ import A2Options
 
 let trendRules: [FindingRule] = [
     FindingRule(
-        code: "running-out", severity: .warning, isShared: true,
+        code: .runningOut, severity: .warning, isShared: true,
         meaning:
-            "The node's free memory, disk space, connections or open files have shrunk steadily, and will be used up: "
-            + "within minutes after a trend of 12 seconds, and within a day after one of 16 minutes. With more than ten "
-            + "minutes left this is a notice. A cache that evicts, and history that the node can drop, do not count.",
-        nextStep: "stop the growth that the finding names, or raise that limit", check: shortages),
-    FindingRule(
-        code: "consumers-stopped", severity: .warning,
-        meaning:
-            "A consumer group has delivered nothing for ten seconds, while entries were added to its stream. In the "
-            + "first minute this is a notice.",
-        nextStep: "start its consumers, or remove the group with XGROUP DESTROY; see all queues: a2 console :queues"
+            "The node has used 90% of its memory, tier or connections; or less than a tenth of its disk and 16 GB is "
+            + "free, or less than the next snapshot needs. Or its free memory, disk space, connections or open files "
+            + "have shrunk steadily, and will be used up: within minutes after a trend of 12 seconds, and within a day "
+            + "after one of 16 minutes. With more than ten minutes left that is a notice. A cache that evicts, and "
+            + "history that the node can drop, do not count.",
+        nextStep: "stop the growth that the finding names, or raise that limit"
     ) { facts in
-        facts.node.health.idleGroups.stopped(nowMilliseconds: facts.steadyMilliseconds).prefix(3).map { group in
-            let age = facts.steadyMilliseconds - group.sinceMilliseconds
+        let trends = shortages(facts)
+        let low = lowResources(facts).map { low in
+            guard let trend = trends.first(where: { $0.subject == low.subject }) else { return low }
             return Observation(
-                evidence: "no consumer of a group reads, and \(group.unreadCount) entries wait in the stream"
-                    + databaseText(group.database),
-                severity: age < 60_000 ? .notice : .warning, key: group.key, ageMilliseconds: age)
+                evidence: "\(low.evidence), and \(trend.evidence)", subject: low.subject, nextStep: trend.nextStep,
+                key: trend.key)
+        }
+        return low + trends.filter { trend in !low.contains { $0.subject == trend.subject } }
+    },
+    FindingRule(
+        code: .consumersStopped, severity: .warning,
+        meaning:
+            "Jobs wait in a list, a sorted set or a consumer group, and none has been taken for ten seconds, or for "
+            + "twice the regular pause of its workers. A list or a sorted set counts as a queue once a client has "
+            + "popped from it, or if its name has the word queue. This is a notice in the first minute, and while no "
+            + "new jobs arrive.",
+        nextStep: "start its workers, or delete the queue; see all queues: a2 console :queues"
+    ) { facts in
+        facts.node.health.queues.stopped(nowMilliseconds: facts.steadyMilliseconds).prefix(3).map { queue in
+            let evidence =
+                queue.isStream
+                ? "no consumer of a group reads, and \(queue.depth) entries wait in the stream"
+                : "no worker takes a job, and \(queue.depth) wait in the queue"
+            return Observation(
+                evidence: evidence + databaseText(queue.database),
+                nextStep: queue.isStream
+                    ? "start its consumers, or remove the group with XGROUP DESTROY; see all queues: a2 console :queues"
+                    : nil,
+                severity: queue.idleMilliseconds >= 60_000 && queue.isGrowing ? .warning : .notice, key: queue.key,
+                ageMilliseconds: queue.idleMilliseconds)
         }
     },
 ]
@@ -61,7 +81,35 @@ extension HealthFacts {
     }
 }
 
-@Sendable
+private func lowResources(_ facts: HealthFacts) -> [Observation] {
+    var found: [Observation] = []
+    func add(_ subject: String, _ evidence: String, _ nextStep: String) {
+        found.append(Observation(evidence: evidence, subject: subject, nextStep: nextStep))
+    }
+    if facts.freeMemoryBytes != nil, facts.isNearMemoryLimit, !facts.isMemoryFull {
+        add("memory", "it has \(facts.memoryText)", memoryAdvice)
+    }
+    if let space = facts.disk.diskSpace, space.isLow, facts.node.diskGate == nil {
+        let total = String(humanBytes: space.totalBytes)
+        add("disk", "only \(String(humanBytes: space.freeBytes)) of \(total) is free on its disk", diskAdvice)
+    }
+    let limit = facts.settings.integer(.maxclients)
+    if case let count = facts.readings.connectedClients, limit - limit / 10..<limit ~= count {
+        add(
+            "connections", "it has \(count) of the \(limit) clients that maxclients allows\(facts.busiestOrigin)",
+            clientsAdvice)
+    }
+    if facts.node.memory.evictionPolicy == .noEviction, let tier = facts.node.memory.tier?.statistics,
+        tier.liveBytes >= tier.liveBytesMax / 10 * 9, tier.liveBytes > 0 || tier.fileBytesMax == tier.fileBytes
+    {
+        let room = String(humanBytes: max(tier.liveBytesMax - tier.liveBytes, 0))
+        add(
+            "tier", "its tier has \(String(humanBytes: tier.liveBytes)) in use, and room for \(room) more",
+            "free or enlarge its file system, restart the node with a larger tier-size, or delete keys")
+    }
+    return found
+}
+
 private func shortages(_ facts: HealthFacts) -> [Observation] {
     let found = facts.node.health.forecasts.withLock { $0 }.compactMap { resource, forecast in
         forecast.shortage.map { (resource: resource, shortage: $0) }
@@ -97,9 +145,6 @@ private let leakAdvice =
     "correct the client that leaves connections open, or set timeout to close idle ones; see them: a2 console :clients --by idle"
 
 extension HealthFacts {
-    /// A rate has changed sharply if it is this many times larger or smaller.
-    private static let sharpFactor = 4.0
-
     /// Compares the load with the usual one. These remarks explain an incident, but are none by themselves.
     var loadRemarks: [Finding] {
         guard let (usual, present) = node.health.activity.withLock({ $0 }).change else { return [] }
@@ -117,17 +162,22 @@ extension HealthFacts {
             -> Bool
         {
             present[keyPath: rate]
-                >= max(floor, usual[keyPath: rate] * Self.sharpFactor, usual[keyPath: rate] * growth * 2)
+                >= max(floor, usual[keyPath: rate] * Symptom.sharpFactor, usual[keyPath: rate] * growth * 2)
         }
         func rates(_ rate: KeyPath<RecentActivity.Level, Double>, _ text: (Int) -> String = { "\($0)" }) -> String {
             "from \(text(Int(min(usual[keyPath: rate], 1e18)))) to \(text(Int(min(present[keyPath: rate], 1e18))))"
         }
         let hasMoreRequests = hasRisen(\.requests, above: 200)
+        if hasRisen(\.evictions, above: 20) {
+            add(
+                "evictions", "evictions rose \(rates(\.evictions)) keys a second",
+                contributor(to: .writtenBytes), see: ":memory")
+        }
         if hasMoreRequests {
             add(
                 "requests", "requests rose \(rates(\.requests)) a second", contributor(to: .requests),
                 see: ":clients --by rate")
-        } else if usual.requests >= max(10, present.requests * Self.sharpFactor) {
+        } else if usual.requests >= max(10, present.requests * Symptom.sharpFactor) {
             let client = usual.busiestClient.map { "; the busiest client was at " + $0.text } ?? ""
             add("requests", "requests fell \(rates(\.requests)) a second", (client, nil), see: ":clients --by idle")
         }
@@ -137,13 +187,14 @@ extension HealthFacts {
             let shares = rates(\.ticks) { percentText($0, of: Int(coreTicks)) }
             add("cpu", "the time of commands rose \(shares) of a core", contributor(to: .ticks), see: ":slow")
         }
-        if hasRisen(\.bytes, above: 0x1p21, per: growth), recent.samples.contains(where: { $0[.bytes] > 0 }) {
+        let sampledBytes = recent.samples.reduce(0) { $0 + $1[.bytes] }
+        if hasRisen(\.bytes, above: 0x1p21, per: growth), sampledBytes > 0 {
             let amounts = rates(\.bytes) { String(humanBytes: $0) }
-            add("bytes", "the traffic of clients rose \(amounts) a second", contributor(to: .bytes), see: ":hot")
-        }
-        if hasRisen(\.errors, above: 5, per: growth) {
-            let cause = (commonestFailure.map { ", mostly " + $0.text } ?? "", [UInt8]?.none)
-            add("errors", "errors rose \(rates(\.errors)) a second", cause, see: "@\(name.shellWord) INFO errorstats")
+            // The samples may have missed a few large replies, and would then blame the many small ones.
+            let isExplained = sampledBytes * 4 >= Double(recent[.clientBytes])
+            add(
+                "bytes", "the traffic of clients rose \(amounts) a second",
+                isExplained ? contributor(to: .bytes) : ("", nil), see: ":hot")
         }
         if let before = usual.hitPercent, let now = present.hitPercent, before - now >= 30 {
             add("hit-rate", "the hit rate fell from \(before)% to \(now)%", contributor(to: .misses), see: ":hot")

@@ -161,9 +161,8 @@ private func add(_ call: inout Invocation) throws(CommandError) {
     stream.cells.notify("xadd")
     if mayTrim { _ = options.apply(to: stream, call.node) }
     if id.milliseconds / 1000 != tip.id.milliseconds / 1000 || !isGenerated && tip.ownNumber.isMultiple(of: 64) {
-        call.node.health.idleGroups.note(
-            stream, database: call.session.database, key: arguments[1],
-            nowMilliseconds: call.node.process.steadyMilliseconds())
+        call.node.health.queues.watch(
+            stream, in: call.partitions, nowMilliseconds: call.node.process.steadyMilliseconds())
     }
     call.reply.id(id)
 }

@@ -44,7 +44,7 @@ extension Executor {
         case (.queue, let command?):
             session.pointee.transaction?.append(command, arguments)
             reply.pointee.queued()
-        case (.reject(let error), _): reject(error, command: command, reply: reply, session: session)
+        case (.reject(let error), _): reject(error, command, arguments, reply: reply, session: session)
         case (.disconnect, _): return .close
         case (.run, nil), (.queue, nil), (.wait, _), (.forward, _), (.gather, _): break
         }
@@ -88,19 +88,20 @@ extension Executor {
     }
 
     private mutating func reject(
-        _ error: CommandError, command: Command.Reference?, reply: UnsafeMutablePointer<ReplyWriter>,
+        _ error: CommandError, _ command: Command.Reference?, _ arguments: Arguments,
+        reply: UnsafeMutablePointer<ReplyWriter>,
         session: UnsafeMutablePointer<Session>
     ) {
-        let user = session.pointee.user
+        let request = LoopStatistics.FailedRequest(command, session, unknownName: arguments[0])
         if let command { statistics.countRejected(command.pointee.index) }
         if let command, command.pointee.flags.contains(.runsTransaction) {
             session.pointee.transaction = nil
             session.pointee.refreshNeedsSlowPath()
             unwatch(session)
-            return refuse(error.discardingTransaction, reply, of: command, user: user)
+            return refuse(error.discardingTransaction, reply, of: request)
         }
         session.pointee.transaction?.breakOff()
-        refuse(error, reply, of: command, user: user)
+        refuse(error, reply, of: request)
     }
 
     /// The fast path for a valid command with one key: true only where `route` would return `run`. Sessions and the node

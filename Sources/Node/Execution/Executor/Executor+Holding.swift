@@ -55,7 +55,7 @@ extension Executor {
                     commitHeld()
                     return held
                 }
-                refuse(error, reply)
+                refuse(error, reply, of: .init(nil, session))
                 break
             }
             assert(context.pointee.drafts, "a command without a draft cannot be repeated")
@@ -71,7 +71,7 @@ extension Executor {
             case .takesLong: return held
             case .redirected: return nil
             case .failed(let error):
-                refuse(error, reply)
+                refuse(error, reply, of: .init(nil, session))
                 return nil
             }
         }

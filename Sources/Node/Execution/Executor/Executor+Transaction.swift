@@ -16,7 +16,7 @@ extension Executor {
         guard let transaction = session.pointee.endTransaction() else { return .none }
         if transaction.isBroken {
             unwatch(session)
-            refuse(.transactionAborted, reply, of: exec, user: session.pointee.user)
+            refuse(.transactionAborted, reply, of: .init(exec, session))
             statistics.countFailure(exec.pointee.index)
             return .none
         }

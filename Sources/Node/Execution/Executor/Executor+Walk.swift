@@ -82,6 +82,11 @@ extension Executor {
             node.health.bigKeys.step(
                 in: partitions[index], databaseCount: node.clientDatabaseCount, dataBytes: node.memory.dataBytes)
         }
+        if !node.isLoading, node.memory.sweepsExpired.load(ordering: .relaxed) {
+            node.health.queues.look(in: partitions[index], context: context) { [node] in
+                node.process.steadyMilliseconds()
+            }
+        }
         notifyListeners()
         node.listeners[index].tick(nowMilliseconds: context.pointee.nowMilliseconds, node)
         locking.release(index)

@@ -320,22 +320,22 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         }
         // The other commands of a transaction must not take effect without this one.
         if call.isInTransaction, error.isLackOfMemory { call.effect = .rollBack(error) }
-        refuse(error, call.replyPointer, of: call.command, user: call.session.user)
+        refuse(error, call.replyPointer, of: .init(call.command, call.sessionPointer))
     }
 
     /// Writes an error reply, and counts it by its code.
     public func refuse(
-        _ error: CommandError, _ reply: UnsafeMutablePointer<ReplyWriter>, of command: Command.Reference? = nil,
-        user: User? = nil
+        _ error: CommandError, _ reply: UnsafeMutablePointer<ReplyWriter>,
+        of request: LoopStatistics.FailedRequest = .init()
     ) {
         switch error {
         case .fixed(let text):
             reply.pointee.error(text)
-            statistics.countError(ByteView(text), of: command, user: user)
+            statistics.countError(ByteView(text), isConstant: true, of: request)
         case .built, .bytes, .lacksMemory:
             error.text.withView {
                 reply.pointee.error($0)
-                statistics.countError($0, of: command, user: user)
+                statistics.countError($0, of: request)
             }
         }
     }
@@ -345,8 +345,10 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         node.statistics.noteSlow(
             call.command, call.arguments, call.session, ticks: ticks, nowMilliseconds: call.nowMilliseconds)
         guard call.command.pointee.flags.contains(.ofApplications) else { return }
-        let sample = LoadSample(call.command, call.arguments, call.session, weight: 1, ticks: ticks)
-        node.health.activity.withLock { $0.add(sample) }
+        var sample = LoadSample(call.command, call.arguments, call.session, weight: 1, ticks: ticks)
+        // The output may still have earlier replies of a pipeline, but the large one is usually that of the slow command.
+        sample.replyBytes = call.replyPointer.pointee.outputBytes
+        node.health.activity.withLock { [sample] in $0.add(sample) }
     }
 
     @inline(never)
@@ -367,6 +369,9 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
         node.statistics.hotKeys.sample(
             call.command, arguments: call.arguments, database: call.session.database, partitions: node.partitions,
             pace: &samplePace)
+        node.health.queues.sample(
+            call.command, call.arguments, database: call.session.database, partitions: partitions,
+            nowMilliseconds: { [node] in node.process.steadyMilliseconds() })
         if loadSampler.needsNext { samplePace.sampleNext() }
     }
 }

@@ -175,7 +175,9 @@ extension Executor {
         call.session.scriptReads = nil
         if outcome == .ended { return }
         if outcome != .replied { statistics.countFailure(call.command.pointee.index) }
-        if outcome == .failed { statistics.countError(answer.dropFirst(1), of: call.command, user: call.session.user) }
+        if outcome == .failed {
+            statistics.countError(answer.dropFirst(1), of: .init(call.command, call.sessionPointer))
+        }
         call.reply.append(encoded: answer)
         // A failed script may have run out of memory.
         if outcome == .failed { lua.libraries.unloadIfCrowded() }

@@ -187,7 +187,7 @@ extension Executor {
         let script = Caller.script(isReadOnly: caller.isReadOnly, isShortOfMemory: caller.isShortOfMemory)
         if case .reject(let error) = route(command, arguments, caller.session, from: script) {
             if let command { statistics.countRejected(command.pointee.index) }
-            refuse(error, reply, of: command, user: caller.session.pointee.user)
+            refuse(error, reply, of: .init(command, caller.session, unknownName: arguments[0]))
             return true
         }
         guard let command else { preconditionFailure("an unknown command was admitted") }
@@ -204,7 +204,7 @@ extension Executor {
             != nil
         {
             reply.pointee.truncate(to: reply.pointee.start)
-            refuse(Admission.notFromScript, reply)
+            refuse(Admission.notFromScript, reply, of: .init(command, caller.session))
         }
         if reply.pointee.hasOverflowed {
             reply.pointee.removeAll(release: ReplyWriter.release)

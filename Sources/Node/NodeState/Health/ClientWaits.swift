@@ -1,8 +1,9 @@
 /// Why requests wait for their replies, and the one that has waited longest.
 ///
-/// A wait begins in the turn in which a loop reads the request, and ends when the reply is offered to the socket. A wait
-/// that the client has asked for, as with BLPOP or WAIT, does not count.
-public enum WaitCause: String, Sendable {
+/// A wait begins in the turn in which a loop reads the request, and ends when the reply is offered to the socket. If
+/// the loop has woken up late for that turn, the wait begins when it was due. A wait that the client has asked for, as with
+/// BLPOP or WAIT, does not count.
+public enum WaitCause: Int, CaseIterable, Sendable {
     /// CLIENT PAUSE.
     case pause
     /// The log or the tier takes no more writes, or the reply waits for a sync.
@@ -17,14 +18,33 @@ public enum WaitCause: String, Sendable {
     case tier
     case quorum
     /// The home of a spread key, or the owner and the voters of a strong keyspace.
-    case otherNode = "other-node"
+    case otherNode
     /// The target of MIGRATE.
-    case otherServer = "other-server"
+    case otherServer
     /// The event loop has spent a long time on the commands of one turn.
     case execution
+    /// The event loop has woken up late, because the process did not run.
+    case cpu
 
-    /// A wait of at least this duration is long, and is counted by its cause.
-    public static let longMilliseconds = 500
+    public var name: String {
+        switch self {
+        case .pause: "pause"
+        case .disk: "disk"
+        case .throttle: "throttle"
+        case .script: "script"
+        case .held: "held"
+        case .scan: "scan"
+        case .tier: "tier"
+        case .quorum: "quorum"
+        case .otherNode: "other-node"
+        case .otherServer: "other-server"
+        case .execution: "execution"
+        case .cpu: "cpu"
+        }
+    }
+
+    /// Whether such a wait includes a trip over the network even when all is well.
+    public var isRemote: Bool { self == .quorum || self == .otherNode || self == .otherServer }
 }
 
 public struct OldestWait: Sendable {

@@ -12,6 +12,11 @@ public struct FrequentValues<Value: Equatable & Sendable>: Sendable {
     /// a while.
     public var first: (value: Value, count: Int)? { counts.max { $0.count < $1.count } }
 
+    /// A lower bound of how often such values have occurred.
+    public func count(where isIncluded: (Value) -> Bool) -> Int {
+        counts.reduce(0) { $0 + (isIncluded($1.value) ? $1.count : 0) }
+    }
+
     public mutating func add(_ value: Value, count: Int = 1) {
         total += count
         if let index = counts.firstIndex(where: { $0.value == value }) {

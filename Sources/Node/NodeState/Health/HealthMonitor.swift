@@ -14,7 +14,8 @@ public final class HealthMonitor: Sendable {
 
     public let activity = Guarded(RecentActivity())
     public let forecasts = Guarded(Forecast.Resource.allCases.map { (resource: $0, forecast: Forecast(of: $0)) })
-    public let idleGroups = IdleGroups()
+    public let symptoms = Guarded<[Symptom.Measure: Symptom]>([:])
+    public let queues = QueueWatch()
     /// The errors in files that would make a restart of this node fail, keyed by "configuration" or "certificate".
     public let startObstacles = Guarded<[String: String]>([:])
     public let history = Guarded(FindingHistory())

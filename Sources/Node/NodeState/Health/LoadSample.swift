@@ -11,6 +11,12 @@ public struct ClientOrigin: Hashable, Sendable {
         name = Array(session.name.prefix(64))
     }
 
+    /// For a client of which only the address is known.
+    public init(address: [UInt8]) {
+        host = Array(address[..<(address.lastIndex(of: UInt8(ascii: ":")) ?? 0)])
+        name = []
+    }
+
     /// The host and the client's name, for reports. The name needs no escaping, because it has only printable
     /// characters.
     public var text: String { (host.isEmpty ? "this machine" : host.text) + (name.isEmpty ? "" : " (\(name.text))") }

@@ -6,8 +6,8 @@ import A2Base
 import Synchronization
 
 public final class LoopStatistics: Sendable {
-    /// Per row: calls, ticks, rejected, failed, and a histogram of durations by powers of two of ticks. A further row
-    /// has the waits of clients, and a last word counts the calls of all rows.
+    /// Per row: calls, ticks, rejected, failed, and a histogram of durations by powers of two of ticks. Further rows
+    /// have the waits of clients by cause. Two last words count the calls of all rows, and the ticks overslept.
     private nonisolated(unsafe) let rows: UnsafeMutablePointer<Atomic<UInt64>>
     private let rowCount: Int
     private let totalWord: Int
@@ -33,13 +33,13 @@ public final class LoopStatistics: Sendable {
 
     public init(rowCount: Int) {
         self.rowCount = rowCount
-        totalWord = (rowCount + 1) * Self.wordsPerRow
-        rows = .allocate(capacity: totalWord + 1)
-        for index in 0...totalWord { (rows + index).initialize(to: Atomic(0)) }
+        totalWord = (rowCount + WaitCause.allCases.count) * Self.wordsPerRow
+        rows = .allocate(capacity: totalWord + 2)
+        for index in 0...totalWord + 1 { (rows + index).initialize(to: Atomic(0)) }
     }
 
     deinit {
-        rows.deinitialize(count: totalWord + 1)
+        rows.deinitialize(count: totalWord + 2)
         rows.deallocate()
     }
 
@@ -59,21 +59,58 @@ public final class LoopStatistics: Sendable {
     }
 
     @inline(__always)
-    public func countWaits(_ count: Int, ticks: UInt64) {
-        let first = rowCount &* Self.wordsPerRow
+    public func countWaits(_ count: Int, ticks: UInt64, cause: WaitCause) {
+        let first = (rowCount &+ cause.rawValue) &* Self.wordsPerRow
         let count = UInt64(truncatingIfNeeded: count)
         bump(first, count)
         bump(first &+ 1, ticks &* count)
         bump(first &+ 4 &+ min(64 &- ticks.leadingZeroBitCount, Self.histogramBuckets &- 1), count)
     }
 
-    func addWaits(to sum: inout Row) { add(rowCount, to: &sum) }
+    func addWaits(to sums: inout [WaitCause: Row]) {
+        for cause in WaitCause.allCases where callCount(rowCount + cause.rawValue) > 0 {
+            add(rowCount + cause.rawValue, to: &sums[cause, default: Row()])
+        }
+    }
+
+    public func countOverslept(ticks: UInt64) { bump(totalWord + 1, ticks) }
+
+    /// How much later than due the loop has woken up, in total.
+    public var oversleptTicks: UInt64 { rows[totalWord + 1].load(ordering: .relaxed) }
 
     public func countRejected(_ row: Int) { bump(row * Self.wordsPerRow + 2, 1) }
 
     public func countFailure(_ row: Int) { bump(row * Self.wordsPerRow + 3, 1) }
 
-    public func countError(_ text: ByteView, of command: CommandSpec.Reference? = nil, user: User? = nil) {
+    /// The request that an error answers.
+    public struct FailedRequest {
+        let command: CommandSpec.Reference?
+        let unknownName: ByteView?
+        let session: UnsafeMutablePointer<Session>?
+        let address: [UInt8]
+
+        /// `unknownName` is the name of a command that has no row.
+        public init(
+            _ command: CommandSpec.Reference?, _ session: UnsafeMutablePointer<Session>, unknownName: ByteView? = nil
+        ) {
+            self.command = command
+            self.unknownName = unknownName
+            self.session = session
+            address = []
+        }
+
+        /// A request on its way to another node.
+        public init(_ command: CommandSpec.Reference? = nil, address: [UInt8] = []) {
+            self.command = command
+            unknownName = nil
+            session = nil
+            self.address = address
+        }
+    }
+
+    /// `isConstant` means that the text holds no data of a client, so that the health report may show it.
+    public func countError(_ text: ByteView, isConstant: Bool = false, of request: FailedRequest) {
+        let command = request.command
         let view = text.slice(0, text.firstIndex(of: UInt8(ascii: " ")) ?? text.count)
         let code: [UInt8] = errors.withLock { errors in
             for index in errors.indices where errors[index].code.withView({ $0 == view }) {
@@ -98,8 +135,14 @@ public final class LoopStatistics: Sendable {
         }
         // The failure has no user name for `User.unrestricted`, because a forwarded request omits the name of a user
         // who may do everything.
-        let name = user === User.unrestricted ? nil : user?.name
-        let failure = CommandFailure(code: code, row: command?.pointee.index, user: name)
+        let user = request.session?.pointee.user
+        let unknown = request.unknownName.map { CommandFailure.Command.unknown(name: Array($0.raw.prefix(64))) }
+        let address = request.address.isEmpty ? nil : ClientOrigin(address: request.address)
+        let failure = CommandFailure(
+            code: code, text: isConstant ? text.array : [],
+            command: command.map { .row($0.pointee.index) } ?? unknown ?? .forwarded,
+            client: request.session.map { ClientOrigin($0.pointee) } ?? address,
+            user: user === User.unrestricted ? nil : user?.name)
         failures.withLock { $0.add(failure) }
     }
 
@@ -145,7 +188,7 @@ public final class LoopStatistics: Sendable {
 
     /// CONFIG RESETSTAT. A counter that the loop's thread is updating concurrently may survive the reset.
     public func reset() {
-        for index in 0...totalWord { rows[index].store(0, ordering: .relaxed) }
+        for index in 0...totalWord + 1 { rows[index].store(0, ordering: .relaxed) }
         errors.withLock { $0.removeAll() }
         baseline.values = published.values
     }

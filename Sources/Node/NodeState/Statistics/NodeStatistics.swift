@@ -129,11 +129,13 @@ public struct NodeStatistics: ~Copyable, Sendable {
     }
 
     /// The times from the arrival of the applications' requests to their replies, over all loops; see `WaitCause`.
-    public var waitSum: LoopStatistics.Row {
-        var sum = LoopStatistics.Row()
-        for loop in loops { loop.addWaits(to: &sum) }
-        return sum
+    public var waits: [WaitCause: LoopStatistics.Row] {
+        var sums: [WaitCause: LoopStatistics.Row] = [:]
+        for loop in loops { loop.addWaits(to: &sums) }
+        return sums
     }
+
+    public var waitSum: LoopStatistics.Row { waits.values.reduce(into: LoopStatistics.Row()) { $0.add($1) } }
 
     /// The nonempty buckets of a histogram, not cumulative. Each reaches from half of its bound to its bound.
     public func nanosecondBuckets(_ sum: LoopStatistics.Row) -> [(upTo: UInt64, count: UInt64)] {

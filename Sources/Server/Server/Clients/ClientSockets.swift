@@ -47,7 +47,7 @@ final class ClientSockets {
         node = shared.node
         counters = shared.counters[loopIndex]
         scheduler = Scheduler(
-            counters, waits: WaitMeter(node.statistics.loops[loopIndex], node.statistics.tickRate, node.health))
+            counters, waits: WaitMeter(node.statistics.loops[loopIndex], node.statistics.tickRate))
         limits = shared.limits
         warnings = ClientWarnings(shared.logger, shared.node.health)
         logins = LoginPool(loopCount: shared.mailboxes.count)

@@ -47,7 +47,7 @@ extension EventLoop {
         default: return false
         }
         if case .error(let error) = interruption {
-            executor.refuse(error, connection.reply)
+            executor.refuse(error, connection.reply, of: .init(connection.pointee.lastCommand, connection.session))
             if let command = connection.pointee.lastCommand { executor.statistics.countFailure(command.pointee.index) }
         }
         resume(connection)

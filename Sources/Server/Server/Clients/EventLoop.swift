@@ -164,8 +164,11 @@ final class EventLoop {
     /// long or a client must learn that the disk is full.
     private func awaitEvents() -> Int {
         let pause = waitMilliseconds
+        scheduler.waits.beginSleep(milliseconds: pause)
         if scheduler.awaitingSync.isEmpty || !sockets.syncsBeforeReply || pause == 0 || node.diskGate != nil {
-            return poller.wait(timeoutMilliseconds: pause)
+            let count = poller.wait(timeoutMilliseconds: pause)
+            // A process that was stopped returns without its events, whose delay belongs to this turn.
+            return count == 0 && scheduler.waits.hasOverslept ? poller.wait(timeoutMilliseconds: 0) : count
         }
         shared.mailboxes[index].wakeUp.wait(timeoutMilliseconds: min(pause, Self.disregardMillisecondsMax))
         return poller.wait(timeoutMilliseconds: 0)

@@ -17,27 +17,51 @@ struct UnansweredRequests {
 
 struct WaitMeter {
     private let tickRate: TickRate
-    private let health: HealthMonitor
     private let statistics: LoopStatistics
-    private let longTicks: UInt64
+    private let ticksPerMillisecond: UInt64
+    /// When the loop should have woken up at the latest.
+    private var dueTicks = UInt64.max
     private var turnTicks: UInt64 = 0
+    private var turnCause = WaitCause.execution
     /// The requests that this turn has read and answered.
     private var promptCount = 0
 
-    init(_ statistics: LoopStatistics, _ tickRate: TickRate, _ health: HealthMonitor) {
+    /// A timer of a busy machine may be this late.
+    private static var toleranceMilliseconds: UInt64 { 20 }
+
+    init(_ statistics: LoopStatistics, _ tickRate: TickRate) {
         self.statistics = statistics
         self.tickRate = tickRate
-        self.health = health
-        longTicks = tickRate.ticks(microseconds: WaitCause.longMilliseconds * 1000)
+        ticksPerMillisecond = tickRate.ticks(microseconds: 1000) + 1
     }
 
     @inline(__always)
-    mutating func beginTurn() { turnTicks = SystemClock.ticks }
+    mutating func beginSleep(milliseconds: Int) {
+        let allowed = UInt64(truncatingIfNeeded: milliseconds) &+ Self.toleranceMilliseconds
+        dueTicks = SystemClock.ticks &+ allowed &* ticksPerMillisecond
+    }
+
+    var hasOverslept: Bool { SystemClock.ticks > dueTicks }
+
+    /// Requests wait in their sockets while the process does not run, so a late turn counts from when it was due.
+    @inline(__always)
+    mutating func beginTurn() {
+        turnTicks = SystemClock.ticks
+        turnCause = .execution
+        if turnTicks > dueTicks { backdateTurn() }
+    }
+
+    @inline(never)
+    private mutating func backdateTurn() {
+        statistics.countOverslept(ticks: turnTicks - dueTicks)
+        turnTicks = dueTicks
+        turnCause = .cpu
+    }
 
     /// Call when the turn's replies have been sent.
     @inline(__always)
     mutating func endTurn() {
-        if promptCount > 0 { record(exchange(&promptCount, with: 0), sinceTicks: turnTicks, cause: .execution) }
+        if promptCount > 0 { record(exchange(&promptCount, with: 0), sinceTicks: turnTicks, cause: turnCause) }
     }
 
     /// Records that the connection's reply is delayed. `cause` is nil for a wait that is not measured, such as BLPOP's.
@@ -74,13 +98,7 @@ struct WaitMeter {
     @inline(__always)
     private func record(_ count: Int, sinceTicks: UInt64, cause: WaitCause) {
         let ticks = max(SystemClock.ticks, sinceTicks) &- sinceTicks
-        statistics.countWaits(count, ticks: ticks)
-        if ticks > longTicks { recordLong(count, cause: cause) }
-    }
-
-    @inline(never)
-    private func recordLong(_ count: Int, cause: WaitCause) {
-        health.activity.withLock { $0.open.longWaits.add(cause, count: count) }
+        statistics.countWaits(count, ticks: ticks, cause: cause)
     }
 
     /// The duration and cause of the delay of an application's request on this connection; nil if none is delayed.

@@ -60,10 +60,14 @@ enum StatusPage {
         function showCluster(info, peers, health) {
             const findings = health.findings.map(named), nodes = health.nodes.map(named);
             const age = finding => time(Math.max(Math.round(info.server_time_usec / 1000 - finding["since-ms"]), 0));
+            const summary = finding => [make("b", finding.code), ` on ${finding.nodes.join(", ")} for ${age(finding)}: ${finding.evidence}`,
+                finding.key === null ? "" : ": " + JSON.stringify(finding.key)];
+            const incidents = [];
+            for (const finding of findings) finding.cause ? incidents.at(-1).push(finding) : incidents.push([finding]);
+            const worst = all => ["critical", "warning", "notice"].find(severity => all.some(finding => finding.severity == severity));
             find("verdict").replaceChildren(...health.healthy ? [styled("healthy", make("p", make("b", "The cluster is healthy.")))] : [],
-                ...findings.map(finding => styled(finding.severity, make("p", make("b", finding.code),
-                    ` on ${finding.nodes.join(", ")} for ${age(finding)}: ${finding.evidence}`,
-                    finding.key === null ? "" : ": " + JSON.stringify(finding.key), make("small", "Next: " + finding.next)))));
+                ...incidents.map(all => styled(worst(all), make("p", ...summary(all[0]),
+                    ...all.slice(1).map(effect => make("small", "– ", ...summary(effect))), make("small", "Next: " + all[0].next)))));
             const members = nodes.concat(peers.filter(peer => !nodes.some(node => node.name == peer.name)));
             const megabytes = count => count == null ? null : count < 1 ? "< 1 MB" : count < 1e4 ? count + " MB" : size(count * 2 ** 20);
             table("nodes", members.sort((one, other) => one.name.localeCompare(other.name, "en", { numeric: true })).map(node => {

@@ -32,8 +32,10 @@ public enum ReportMain {
             let title =
                 "Cluster '\(survey.clusterName)' at \(String(unixMilliseconds: SystemClock.wallMilliseconds)), "
                 + "collected by a2 \(Version.number): \(survey.members.count) members, \(findings.count) findings"
-            let paragraphs = findings.map {
-                "\($0.severity.rawValue): \($0.summary(nowUnixMilliseconds: SystemClock.wallMilliseconds))\n  Next: \($0.nextStep)"
+            let paragraphs = findings.map { finding in
+                let summary = finding.summary(nowUnixMilliseconds: SystemClock.wallMilliseconds)
+                return finding.cause == nil
+                    ? "\(finding.severity.rawValue): \(summary)\n  Next: \(finding.nextStep)" : "  - " + summary
             }
             archive.add(
                 "a2-report/summary.txt", ([title] + paragraphs + gaps).map { $0 + "\n" }.joined())

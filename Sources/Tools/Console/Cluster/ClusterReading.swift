@@ -103,13 +103,17 @@ public struct NodeReading: Equatable {
 
     var findings: [Finding] { healthReports.first?.findings ?? [] }
 
-    var rejectsWrites: Bool { !writeGate.isEmpty || findings.contains(where: \.code.stopsWrites) }
+    var rejectsWrites: Bool { !writeGate.isEmpty || findings.contains(where: \.stopsWrites) }
 
-    var isMemoryNearlyFull: Bool { findings.contains { $0.code == .memoryLow || $0.code == .memoryFull } }
+    var isMemoryNearlyFull: Bool { isRunningOut(of: "memory") || findings.contains { $0.code == .memoryFull } }
 
     var hasTier: Bool { number("a2_tier_enabled") == 1 }
 
-    var isTierLow: Bool { findings.contains { $0.code == "tier-low" } }
+    var isTierLow: Bool { isRunningOut(of: "tier") }
+
+    private func isRunningOut(of resource: String) -> Bool {
+        findings.contains { $0.code == .runningOut && $0.subject == resource && $0.isProblem }
+    }
 
     var isReplica: Bool { information["role"] == "slave" }
 

@@ -7,19 +7,20 @@ extension NodeReading {
         var health = NodeHealth(name: label)
         func add(_ code: Finding.Code, _ severity: Finding.Severity, _ evidence: String, next: String) {
             var finding = Finding(code, severity, node: label, evidence: evidence, nextStep: next)
-            finding.isShared = code == .partitionsUnavailable
+            finding.isShared = code == .keysUnavailable
+            if code == .runningOut { finding.subject = "memory" }
             health.findings.append(finding)
         }
         let limit = number("maxmemory")
         if limit > 0, usedBytes > limit / 10 * 9, information["maxmemory_policy"] == "noeviction" {
             add(
-                usedBytes > limit ? .memoryFull : .memoryLow, usedBytes > limit ? .critical : .warning,
+                usedBytes > limit ? .memoryFull : .runningOut, usedBytes > limit ? .critical : .warning,
                 "it has \(ViewNumber.bytes(usedBytes)) of \(ViewNumber.bytes(limit)) of memory in use",
                 next: "see what fills it: a2 console :memory")
         }
         if information["cluster_state"] == "fail" {
             let evidence = "the cluster is down, and \(number("cluster_slots_ok")) of 16384 slots are served"
-            add(.partitionsUnavailable, .critical, evidence, next: "see CLUSTER NODES")
+            add(.keysUnavailable, .critical, evidence, next: "see CLUSTER NODES")
         }
         if information["master_link_status"] == "down" {
             let primary = ["master_host", "master_port"].compactMap { information[$0] }.joined(separator: ":")
@@ -27,7 +28,7 @@ extension NodeReading {
         }
         for replica in replicas where replica.state != "online" || replica.silentSeconds >= 5 {
             add(
-                "replication-lag", .warning, "its replica \(replica.address) \(replica.standing)",
+                .replicationLag, .warning, "its replica \(replica.address) \(replica.standing)",
                 next: "check that server; see all replicas: a2 console :lag")
         }
         if information["loading"] == "1" { add(.notReady, .warning, "it is loading its data", next: "wait") }

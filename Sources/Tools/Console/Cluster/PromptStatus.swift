@@ -64,8 +64,8 @@ final class PromptStatus {
         } else if !reading.cuts.isEmpty {
             cells.append("link down" + duration(reading.cuts.compactMap(\.silentMilliseconds).max()))
         }
-        let problems = reading.health.findings.filter { $0.isProblem && !$0.code.isAboutLinks }
-        if let worst = problems.first { cells.append("\(worst.code) on \(worst.place)") }
+        let problems = reading.problemTitles
+        if let worst = problems.first { cells.append(worst) }
         if problems.count > 1 { cells.append("\(problems.count - 1) more in :status") }
         let diverged = digests?.count(.diverged) ?? 0
         if diverged > 0 { cells.append("\(diverged) diverged") }

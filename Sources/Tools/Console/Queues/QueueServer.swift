@@ -1,6 +1,7 @@
 /// The requests with which `:queues` finds and measures the queues of one server.
 /// They are ordinary reads. Except for the full scan of --all, a round has a bounded number of them.
 import A2Base
+import A2Health
 import A2OS
 import A2RESPClient
 import A2ToolSupport
@@ -88,10 +89,10 @@ final class QueueServer {
     private func consider(_ kind: WatchedQueue.Kind, _ key: [UInt8], isKnown: Bool) {
         if seen.contains(key) { return }
         let prefix = Array(key.prefix { $0 &- UInt8(ascii: "0") >= 10 })
-        if !isKnown, !WatchedQueue.isNamedLikeQueue(key) {
+        if !isKnown, !QueueName(key).isLikely {
             // Without a telling name, accepts only a list without digits in its name, or a stream, whose groups show if
             // it is a queue.
-            guard kind == .stream || kind == .list && prefix == key, !WatchedQueue.isNamedLikeHistory(key) else {
+            guard kind == .stream || kind == .list && prefix == key, !QueueName(key).isOfHistory else {
                 return
             }
         }
@@ -195,7 +196,7 @@ final class QueueServer {
             queue.add(depth: depth, addedCount: added, atMilliseconds: SystemClock.monotonicMilliseconds)
             let last = first.elements?.last
             let score = Double((last?.elements?.last ?? last)?.text ?? "") ?? 0
-            let time = WatchedQueue.time(of: score)
+            let time = QueueName.time(of: score)
             queue.isScheduled = (time ?? 0) > now
             queue.oldestMilliseconds = time.flatMap { $0 > now ? nil : now - $0 }
             guard time != nil else { return }
@@ -230,7 +231,7 @@ final class QueueServer {
         }
         func noteAge(ofEntry id: ClusterReply?) {
             self.noteAge(
-                of: queue, since: Double((id?.text ?? "").prefix { $0 != "-" }).flatMap(WatchedQueue.time(of:)))
+                of: queue, since: Double((id?.text ?? "").prefix { $0 != "-" }).flatMap(QueueName.time(of:)))
         }
         // Redis has no lag after a deletion in the middle of a stream, so some of the unread entries are counted instead.
         let lag = group.number("lag").map { _ in group.amount("lag") }

@@ -73,7 +73,7 @@ final class QueueSurvey: Survey {
         progress.asked = server.takeQuestions()
         if progress.asked.isEmpty, progress.stage == .searching {
             progress.stage = .measuring
-            let named = node.healthReports.flatMap(\.findings).filter { $0.code == "consumers-stopped" }.compactMap(
+            let named = node.healthReports.flatMap(\.findings).filter { $0.code == .consumersStopped }.compactMap(
                 \.key)
             // CLIENT LIST shortens long names, and replaces unprintable bytes.
             let awaited = Set(awaitedKeys.values.joined()).filter { $0.utf8.count < 64 && !$0.contains("?") }.sorted()

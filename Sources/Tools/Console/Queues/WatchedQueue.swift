@@ -1,5 +1,6 @@
 /// One list, sorted set or consumer group of `:queues`: its recent samples, and the figures that follow from them.
 import A2Base
+import A2Health
 
 final class WatchedQueue {
     enum Kind: String, CaseIterable { case list, zset, stream }
@@ -98,38 +99,13 @@ final class WatchedQueue {
 }
 
 extension WatchedQueue {
-    private static let waitingWords = [
-        "queue", "job", "task", "celery", "work", "schedule", "retry", "delay", "defer", "wait", "due",
-    ]
-    /// Job libraries keep their history in sets and lists with similar names.
-    private static let historyWords = [
-        "finished", "failed", "dead", "completed", "canceled", "results", "wip", "started", "executions",
-    ]
-
-    private static func has(_ words: [String], in key: [UInt8]) -> Bool {
-        let name = String(decoding: key, as: UTF8.self).lowercased()
-        return words.contains { name.contains($0) }
-    }
-
-    static func isNamedLikeQueue(_ key: [UInt8]) -> Bool {
-        // Celery keeps the jobs of each priority in a list of their own.
-        key.dropLast().suffix(2).elementsEqual([0x06, 0x16]) || has(waitingWords, in: key) && !isNamedLikeHistory(key)
-    }
-
-    static func isNamedLikeHistory(_ key: [UInt8]) -> Bool { has(historyWords, in: key) }
-
-    /// Unix milliseconds for a number of seconds or milliseconds that looks like a date of this century.
-    static func time(of number: Double) -> Int64? {
-        [number * 1000, number].first { 1e12..<4.2e12 ~= $0 }.map { Int64($0) }
-    }
-
     /// When a job in JSON was queued, as Sidekiq and many others record it.
     static func time(ofJob job: [UInt8]) -> Int64? {
         let members = (try? JSONReader.read(String(decoding: job, as: UTF8.self)))?.members ?? []
         for name in ["enqueued_at", "pushedAt", "created_at", "createdAt", "timestamp"] {
             switch members.first(where: { $0.name == name })?.value {
-            case .number(let number): return time(of: number)
-            case .integer(let number): return time(of: Double(number))
+            case .number(let number): return QueueName.time(of: number)
+            case .integer(let number): return QueueName.time(of: Double(number))
             default: continue
             }
         }

@@ -6,15 +6,16 @@ extension ViewTop {
     /// alert may suggest a key to press.
     func sentences(hasKeys: Bool) -> [ViewCell] {
         let findings = reading.findings
-        func cells(_ findings: [Finding]) -> [ViewCell] {
-            findings.map { $0.sentence(nowUnixMilliseconds: unixMilliseconds) }
+        let incidents = Incident.all(in: findings)
+        func cells(_ incidents: [Incident]) -> [ViewCell] {
+            incidents.flatMap { $0.sentences(nowUnixMilliseconds: unixMilliseconds) }
         }
         let reported = findings.filter { $0.code == .nodeUnreachable }.map(\.subject)
         var found = reading.nodes.indices.filter { !reported.contains(reading.nodes[$0].label) }.compactMap(absence)
-        found += cells(findings.filter(\.isProblem))
+        found += cells(incidents.filter(\.isProblem))
         found += divergence(advice: "a majority, if any, repairs it, or \(hasKeys ? "press r" : "run @all A2.SYNC")")
         found += reading.unaddressedRemarks.flatMap(\.cells)
-        return found + cells(findings.filter { !$0.isProblem }) + reading.loadRemarks.map { ViewCell($0, .dim) }
+        return found + cells(incidents.filter { !$0.isProblem }) + reading.loadRemarks.map { ViewCell($0, .dim) }
     }
 
     func marked(_ sentences: [ViewCell]) -> [ViewLine] {

@@ -80,9 +80,17 @@ extension ClusterReading {
         }
     }
 
+    /// "memory-full on eu" for each incident that is a problem. A missing link is shown in other ways, so the first of
+    /// its other effects takes its place.
+    var problemTitles: [String] {
+        health.incidents.compactMap { incident in
+            ([incident.cause] + incident.effects).first { $0.isProblem && !$0.code.isAboutLinks }
+        }.map { "\($0.code) on \($0.place)" }
+    }
+
     /// Under every table: which nodes did not answer and why, which have no link, other problems, and unasked nodes.
     var remarks: [ViewLine] {
-        let codes = health.findings.filter { $0.isProblem && !$0.code.isAboutLinks }.map { "\($0.code) on \($0.place)" }
+        let codes = problemTitles
         let more = codes.count > 2 ? " and \(codes.count - 2) more" : ""
         let problems =
             codes.isEmpty
@@ -99,7 +107,7 @@ extension ClusterReading {
     }
 }
 
-extension Finding {
+extension Incident {
     var tone: ViewTone {
         switch severity {
         case .critical: .bad
@@ -108,7 +116,11 @@ extension Finding {
         }
     }
 
-    func sentence(nowUnixMilliseconds now: Int64) -> ViewCell {
-        ViewCell(ViewText.plain("\(summary(nowUnixMilliseconds: now)). Next: \(nextStep)"), tone)
+    /// The cause with its next step, and a line that names the effects.
+    func sentences(nowUnixMilliseconds now: Int64) -> [ViewCell] {
+        let head = ViewCell(ViewText.plain("\(cause.summary(nowUnixMilliseconds: now)). Next: \(cause.nextStep)"), tone)
+        var names: [String] = []
+        for name in effects.map({ "\($0.code) on \($0.place)" }) where !names.contains(name) { names.append(name) }
+        return [head] + (names.isEmpty ? [] : [ViewCell("with it: " + names.joined(separator: "; "), .dim)])
     }
 }

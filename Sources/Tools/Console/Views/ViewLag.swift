@@ -19,7 +19,7 @@ struct ViewLag: ClusterView {
 
     func lines(_ style: ViewStyle) -> [ViewLine] {
         let detail = ours.count > 1 ? [.empty] + matrixOrList(style) : []
-        let tunnels = reading.health.findings.filter { $0.code == "link-tunnelled" }.map {
+        let tunnels = reading.health.findings.filter { $0.code == .linkTunnelled }.map {
             ViewLine("\($0.place): \($0.evidence)", .dim)
         }
         return [sentence].wrapped(style) + detail + (reading.remarks + tunnels).wrapped(style)

@@ -1,4 +1,4 @@
-/// `:status` and `a2 status`: a line for each node, and each finding with its next step.
+/// `:status` and `a2 status`: a line for each node, and each incident with its next step.
 import A2Base
 import A2Health
 import A2OS
@@ -43,20 +43,26 @@ struct ViewStatus: ClusterView {
         if reading.nodes.allSatisfy(\.condition.isSilent), let name = savedConnection {
             hint = [ViewLine("To ask another member with the same login: a2 status \(name) -h HOST -p PORT")]
         }
-        return table.lines(style) + [.empty] + verdict.wrapped(style) + findings.flatMap { lines(of: $0, style) }
+        return table.lines(style) + [.empty] + verdict.wrapped(style)
+            + Incident.all(in: findings).flatMap { lines(of: $0, style) }
             + reading.loadRemarks.map { ViewLine("remark: " + $0) }.wrapped(style)
             + (remarks + hint).wrapped(style)
     }
 
-    private func lines(of finding: Finding, _ style: ViewStyle) -> [ViewLine] {
-        let summary = finding.summary(nowUnixMilliseconds: SystemClock.wallMilliseconds)
-        let (advice, command) = finding.remedy
-        var indented = style
-        indented.width -= 2
-        var lines = [ViewLine("\(finding.severity.rawValue): \(summary)", finding.tone)].wrapped(style)
-        lines += [ViewLine("Next: " + advice + (command == nil ? "" : ":"))].wrapped(indented).map {
-            ViewLine([ViewCell("  ")] + $0.cells)
+    private func lines(of incident: Incident, _ style: ViewStyle) -> [ViewLine] {
+        func indented(_ text: String, mark: String = "") -> [ViewLine] {
+            var narrow = style
+            narrow.width -= 2 + mark.count
+            return [ViewLine(text)].wrapped(narrow).enumerated().map { place, line in
+                ViewLine(
+                    [ViewCell("  " + (place == 0 ? mark : String(repeating: " ", count: mark.count)))] + line.cells)
+            }
         }
+        let (head, effects) = incident.lines(nowUnixMilliseconds: SystemClock.wallMilliseconds)
+        let (advice, command) = incident.cause.remedy
+        let lines =
+            [ViewLine(head, incident.tone)].wrapped(style) + effects.flatMap { indented($0, mark: "- ") }
+            + indented("Next: " + advice + (command == nil ? "" : ":"))
         guard let command else { return lines }
         var line = ViewLine("    " + command, .strong)
         line.isCommand = true
@@ -66,8 +72,10 @@ struct ViewStatus: ClusterView {
     /// The node's client address as its peers know it, or else the address that was asked, which may be a less useful
     /// loopback address.
     private func address(of node: NodeReading) -> String {
-        reading.nodes.lazy.flatMap(\.peers).first { $0.id == node.id && !$0.clientAddress.isEmpty }?.clientAddress
-            ?? node.address
+        // A node that waits to join may have the id of a member.
+        let isMember = !node.clusterID.isEmpty
+        let known = reading.nodes.lazy.flatMap(\.peers).first { $0.id == node.id && !$0.clientAddress.isEmpty }
+        return (isMember || node.condition.isSilent ? known?.clientAddress : nil) ?? node.address
     }
 
     private func row(_ node: NodeReading) -> [ViewCell] {

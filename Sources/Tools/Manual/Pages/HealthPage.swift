@@ -12,15 +12,18 @@ enum HealthPage {
         "A critical finding means that clients get errors or wrong answers. A warning means that they are served "
             + "late or with less redundancy, or that this is about to end. With either, the cluster is not healthy. "
             + "A notice is advice, and changes no exit status.",
+        "Three findings are symptoms, and need no known cause: clients-waiting, commands-failing and replication-lag. "
+            + "The displays show one entry for each incident: the cause, the findings that follow from it, and the next "
+            + "step of the cause. The entry has the worst severity of them all.",
         "A remark with the code load-changed says that the load differs sharply from that before the last minute: "
-            + "the requests, the time of commands, the traffic or the errors by a factor of four, or the hit rate by 30 "
+            + "the requests, the time of commands, the traffic or the evictions by a factor of four, or the hit rate by 30 "
             + "points. It names the command, the client and the key or prefix that contribute most, as estimated from "
             + "samples. a2 status and a2 top show it, and it changes no exit status.",
-        "The reply has the fields healthy, findings and nodes. findings lists each problem once, a cause above its consequences. "
+        "The reply has the fields healthy, findings and nodes. findings lists each problem once, a cause above its effects. "
             + "nodes has the name, region, own findings, load figures and remarks of each node, beginning with the one that "
             + "was asked. A finding has a code, a severity, the nodes that report it, a subject such as a peer or a "
             + "keyspace, since-ms as a Unix time by the clock of the node that was asked, its evidence, and the next "
-            + "step. shared is 1 if several nodes can see the same problem. key is null unless the finding is about a key and the user may read all keys. "
+            + "step. cause is the code of the first finding of the same incident, and null in that one. shared is 1 if several nodes can see the same problem. key is null unless the finding is about a key or an unknown command, and the user may read all keys. "
             + "Scripts should depend on the code, because the texts can change.",
     ]
 

@@ -121,6 +121,11 @@ extension SimulatedCluster {
         ClusterHealth(answers: ids.map { NodeHealth.all(in: ask(self[$0], "A2.HEALTH"), of: "") }).findings
     }
 
+    /// Whether a node or one of its peers reports this case of a finding.
+    func hasFinding(_ code: String, about subject: String, at node: SimulatedNode) -> Bool {
+        findings(at: [node.id]).contains { $0.code.description == code && $0.subject == subject }
+    }
+
     /// Does what the finding quotas-denied asks of the operator: declares each node dead that it names and that has
     /// stopped for good. Returns whether there was one.
     @discardableResult
@@ -145,10 +150,7 @@ extension SimulatedCluster {
         var explained: Set<Finding.Code> = []
         // A dead member blocks only the dropping of metadata, but joins and moves need that step to finish.
         if !lostNodes.isEmpty {
-            explained = [
-                .nodeUnreachable, .isolated, .memberJoining, "partitions-moving", "stability-stalled", "copies-missing",
-                "voter-down", "votes-pending",
-            ]
+            explained = [.nodeUnreachable, .isolated, .memberAwaited, .partitionsMoving, .copiesMissing]
         }
         // See `MigrationWorkload.finish`.
         if layout.evictionPolicy != nil, hasMigration {
@@ -161,8 +163,17 @@ extension SimulatedCluster {
         }
         // Workers on several nodes take the same jobs.
         if nodes.count > 1 { explained.insert("conflicts") }
+        func isExplained(_ finding: Finding) -> Bool {
+            // Nothing excuses the other cases of these codes.
+            switch finding.code {
+            case .memberAwaited where ["tier", "deletions"].contains(finding.subject): false
+            case .backupIncomplete where finding.subject != "cluster": false
+            case .moveUnfinished where finding.subject == "cancelled": false
+            default: explained.contains(finding.code)
+            }
+        }
         awaitInQuietEnd(milliseconds: 90_000) {
-            let problem = findings(at: members.map(\.id)).first { $0.isProblem && !explained.contains($0.code) }
+            let problem = findings(at: members.map(\.id)).first { $0.isProblem && !isExplained($0) }
             // The finding asks for this once the disk has room again.
             if problem?.code == .snapshotFailed { for node in members { client(node.id).call("BGSAVE") } }
             if problem?.code == "quotas-denied" { cureDeniedQuotas() }

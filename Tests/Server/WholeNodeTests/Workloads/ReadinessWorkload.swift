@@ -40,7 +40,7 @@ final class ReadinessWorkload: ClientWorkload {
     private static let adaptingMilliseconds: Int64 = 4000
     /// After a start or a pause, a node waits this long to hear from its peers.
     private static let graceMilliseconds: Int64 = 5000
-    /// No write takes this long to arrive over a link without a fault. The finding replication-lag begins here.
+    /// No write takes this long to arrive over a link without a fault. The finding replication-lag begins here at the latest.
     private static let calmLagMillisecondsMax: Int64 = 5000
 
     let cluster: SimulatedCluster
