@@ -1,9 +1,16 @@
 /// Standard output and error, and terminal detection.
 import A2Base
 import A2CLinux
+import Glibc
 
 public enum Terminal {
     public static func isTerminal(_ descriptor: Int32) -> Bool { a2_is_terminal(descriptor) != 0 }
+
+    /// Nil unless the descriptor is a terminal that knows its width.
+    public static func columns(of descriptor: Int32) -> Int? {
+        var size = winsize()
+        return ioctl(descriptor, UInt(TIOCGWINSZ), &size) == 0 && size.ws_col > 0 ? Int(size.ws_col) : nil
+    }
 
     /// Whether the descriptor is the journal stream named by JOURNAL_STREAM ("device:inode"). Children inherit the
     /// variable even if their streams are redirected.

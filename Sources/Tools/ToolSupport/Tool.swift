@@ -50,9 +50,23 @@ public struct Tool {
         Terminal.write(bytes, to: 1)
     }
 
+    /// Only a sentence is wrapped on a terminal, because any other line may be data or a command.
     public func print(_ text: String) {
         guard printsText else { return }
-        if printsTextAsError { Terminal.printError(text + "\n") } else { Terminal.print(text + "\n") }
+        let shown = text.last == "." ? Self.fitted(text, to: printsTextAsError ? 2 : 1) : text
+        if printsTextAsError { Terminal.printError(shown + "\n") } else { Terminal.print(shown + "\n") }
+    }
+
+    /// Prints prose after a head, such as a name, and continues it below its own start.
+    public func print(_ head: String, prose: String) {
+        let width = Terminal.columns(of: printsTextAsError ? 2 : 1).map { max($0 - head.count, 30) } ?? .max
+        let margin = "\n" + String(repeating: " ", count: head.count)
+        let lines = prose.wrapped(toColumns: width).split(separator: "\n", omittingEmptySubsequences: false)
+        print(head + lines.joined(separator: margin))
+    }
+
+    private static func fitted(_ text: String, to descriptor: Int32, indent: Int = 0) -> String {
+        Terminal.columns(of: descriptor).map { text.wrapped(toColumns: $0, indent: indent) } ?? text
     }
 
     /// Names and values in aligned columns.
@@ -78,9 +92,13 @@ public struct Tool {
     }
 
     /// Prints a remark for people on standard error, unless --quiet is given.
-    public func note(_ text: String) { if !isQuiet { Terminal.printError("a2: \(text)\n") } }
+    public func note(_ text: String) { if !isQuiet { warn(text) } }
 
-    public func warn(_ text: String) { Terminal.printError("a2: \(text)\n") }
+    public func warn(_ text: String) { Self.printError(text) }
+
+    public static func printError(_ text: String) {
+        Terminal.printError(fitted("a2: " + text, to: 2, indent: 4) + "\n")
+    }
 
     /// Runs a verb, turning a failure into a message on standard error and an exit status.
     public static func run(_ arguments: ParsedArguments, _ body: (Tool) throws -> Int32) -> Int32 {
@@ -176,7 +194,7 @@ extension Tool {
     public func confirm(_ consequence: String, question: String) throws(ToolFailure) {
         if has("yes") { return }
         guard Terminal.isTerminal(0), !has("no-input") else { throw .refused("\(consequence) Add --yes to confirm") }
-        Terminal.printError("\(consequence)\n\(question) (yes/no) ")
+        Terminal.printError("\(Self.fitted(consequence, to: 2))\n\(question) (yes/no) ")
         guard ["y", "yes"].contains(readLine()?.lowercased() ?? "") else {
             throw .refused("not confirmed. Nothing was changed")
         }

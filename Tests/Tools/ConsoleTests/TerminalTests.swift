@@ -10,7 +10,7 @@ import Testing
         try stage.terminal.type("SET ")
         // The hint appears at the cursor, which then moves back to where it was.
         try stage.terminal.wait(for: " \u{1B}[2mkey value [NX | XX")
-        try stage.terminal.wait(for: "…\u{1B}[0m\u{1B}[58D")
+        try stage.terminal.wait(for: "…\u{1B}[0m\u{1B}[57D")
         try stage.run("greeting 'schön'", shows: "OK\r\n")
         try stage.run("GET greeting", shows: #""schön""#)
         try stage.run("GET", shows: "(error) ERR wrong number of arguments for 'get' command")

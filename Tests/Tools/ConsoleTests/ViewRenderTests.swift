@@ -289,11 +289,11 @@ import Testing
             lag behind node-2    1 ms            ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms  15:59:20
             lag behind node-3  210 ms            ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▅▅▅▅▁▁▁▁▁▁▁▁▁▁▇▇▇▇▇▇▇▇▇▇  340 ms  16:00:00
 
-            commands/s, all nodes, peak 12.7k
-                                                            ██████████
-                                                            ██████████
-                                                            ██████████
-                     ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁██████████
+            commands/s, all nodes
+              12.7k┤                                         █████████
+                   │                                         █████████
+                   │        ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁█████████
+                  0└ 1 min ago ─────────────────────────────────── now
             1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement 0 queues  ↵ open  : command  ? help
 
             """#)
@@ -357,11 +357,11 @@ import Testing
             lag behind node-2         1 ms         ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁    1 ms  15:59:20
             lag behind node-3  down 13.0 s         ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▅▅▅▅▅▅▅▅▁▁▁▁▁▁▇▇▇▇▇▇▇▇  340 ms  16:00:00
 
-            commands/s, all nodes, peak 12.7k
-                                                    ████████
-                                                    ████████
-                                                    ████████
-                    ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁████████
+            commands/s, all nodes
+              12.7k┤                                 ███████
+                   │                                 ███████
+                   │      ▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁▁███████
+                  0└ 1 min ago ───────────────────────── now
             1 nodes 2 lag 3 memory 4 hot 5 clients 6 slow 7 events 8 keyspaces 9 placement 0 queues
             ↵ open  : command  q quit  r repair  / filter  t time  w save  ? help
 
@@ -402,8 +402,8 @@ import Testing
             #"""
 
             a2 top · 3 nodes · 16:00:00Z  1 diverged
-            ! link-down on node-2: no link with nod…
-            ! cart:17 differs on node-3 after the s…
+            ! link-down on node-2: no link with…
+            ! cart:17 differs on node-3 after the…
               NODE       STATE  CMDS/S     LAG
             > node-1.eu  up        340  210 ms
               node-2.us  up      12.4k    2 ms
@@ -424,8 +424,8 @@ import Testing
             #"""
 
             a2 top    1 diverged
-            ! link-down on node>
-              and 1 more: :stat>
+            ! link-down on>
+              and 1 more:>
               NODE    STATE    >
             1 nodes 2 3 4 5 6 7
 

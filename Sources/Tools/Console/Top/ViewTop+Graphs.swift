@@ -116,16 +116,20 @@ extension ViewTop {
         let columns = (style.width - 4) / 2
         let nodes = node.map { [$0] } ?? Array(reading.nodes.indices)
         func chart(_ figure: PastFigure, _ scope: String, _ combine: (Int64, Int64) -> Int64) -> [ViewLine] {
-            var values = [Int64?](repeating: nil, count: columns)
-            for node in nodes {
-                for case let (column, peak?) in span.peaks(periods(node), columns: columns, figure.value).enumerated() {
-                    values[column] = values[column].map { combine($0, peak) } ?? peak
+            let lines = ViewBars.chart(columns: columns, rows: rows, span: span.title, style, text: figure.text) {
+                count in
+                var values = [Int64?](repeating: nil, count: count)
+                for node in nodes {
+                    for case let (column, peak?) in span.peaks(periods(node), columns: count, figure.value).enumerated()
+                    {
+                        values[column] = values[column].map { combine($0, peak) } ?? peak
+                    }
                 }
+                return values
             }
-            guard let peak = values.compactMap({ $0 }).max() else { return [] }
-            let title = "\(figure.name)\(nodes.count > 1 ? scope : ""), peak \(figure.text(peak))"
-            return [ViewLine(ViewText.cut(title, to: columns, isUnicode: style.isUnicode), .dim)]
-                + ViewBars.chart(values, rows: rows, style)
+            let title = ViewText.cut(
+                figure.name + (nodes.count > 1 ? scope : ""), to: columns, isUnicode: style.isUnicode)
+            return lines.isEmpty ? [] : [ViewLine(title, .dim)] + lines
         }
         let lines = chart(.commands, ", all nodes", &+).beside(
             chart(.latency(style), ", worst node", max), width: columns + 4)

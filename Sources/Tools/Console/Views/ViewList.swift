@@ -92,8 +92,36 @@ enum ViewBars {
         ]
     }
 
-    /// A column for each value, scaled to the largest. Unknown values stay blank.
-    static func chart(_ values: [Int64?], rows: Int, _ style: ViewStyle) -> [ViewLine] {
+    /// A chart of at most `columns` by `rows`, with its axes. `values` returns a value for each of the columns that it is
+    /// given; unknown ones stay blank. `span` is the length of the time axis, and `text` formats a label.
+    static func chart(
+        columns: Int, rows: Int, span: String, _ style: ViewStyle, text: (Int64) -> String, values: (Int) -> [Int64?]
+    ) -> [ViewLine] {
+        let labelWidth = 7
+        let shown = values(columns - labelWidth - 1)
+        guard let peak = shown.compactMap({ $0 }).max() else { return [] }
+        let height = rows - 1
+        // Each label is the value of a bar that ends at the top of its row.
+        var labels = [0: text(peak)]
+        if height >= 4, case let middle = text(peak / Int64(height) * Int64(height - height / 2)), middle != labels[0],
+            peak >= height
+        {
+            labels[height / 2] = middle
+        }
+        func axis(_ label: String?, _ sign: String) -> ViewCell {
+            let cut = ViewText.cut(label ?? "", to: labelWidth, isUnicode: style.isUnicode)
+            return ViewCell(ViewText.padded(cut, to: labelWidth, isRight: true) + sign, .dim)
+        }
+        let body = bars(shown, rows: height, style).enumerated().map { row, line in
+            ViewLine([axis(labels[row], labels[row] == nil ? style.sign("│", "|") : style.sign("┤", "+"))] + line.cells)
+        }
+        let start = " \(span) ago "
+        let rule = String(repeating: style.sign("─", "-"), count: max(shown.count - start.count - 4, 0))
+        return body + [ViewLine([axis("0", style.sign("└", "+")), ViewCell(start + rule + " now", .dim)])]
+    }
+
+    /// A column for each value, scaled to the largest.
+    private static func bars(_ values: [Int64?], rows: Int, _ style: ViewStyle) -> [ViewLine] {
         let most = Double(max(values.compactMap { $0 }.max() ?? 0, 1))
         let levels =
             style.isUnicode

@@ -39,7 +39,7 @@ enum ViewText {
         }
     }
 
-    /// At most `columns` wide; what is cut ends in an ellipsis.
+    /// At most `columns` wide; what is cut ends in an ellipsis. A sentence is cut between words.
     static func cut(_ text: String, to columns: Int, isUnicode: Bool = true) -> String {
         if width(text) <= columns { return text }
         guard columns > 0 else { return "" }
@@ -49,6 +49,12 @@ enum ViewText {
             used += width(scalar)
             if used > columns - 1 { break }
             kept.append(scalar)
+        }
+        let isSentence = kept.count { $0 == " " } >= 3
+        if isSentence, text.unicodeScalars.dropFirst(kept.count).first != " ",
+            let space = kept.suffix(12).lastIndex(of: " ")
+        {
+            kept = String.UnicodeScalarView(kept[..<space])
         }
         return String(kept) + (isUnicode ? "…" : ">")
     }
