@@ -23,8 +23,7 @@ extension EndToEnd {
             }
             let all = scratch.file("all.a2s")
             let part = scratch.file("part.a2s")
-            #expect(try tool("snapshot save --node \(node) -o \(all)", succeeds: false).contains("--cluster"))
-            try tool("snapshot save --node \(node) --cluster -o \(all)")
+            try tool("snapshot save --node \(node) -o \(all)")
             #expect(try tool("snapshot diff \(all) \(node) --cluster --key k*").contains("in 40 keys"))
             try tool("snapshot save --node \(node) --partial -o \(part)")
             #expect(try tool("snapshot status \(part)").contains("of 256 partitions"))

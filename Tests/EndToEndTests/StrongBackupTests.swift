@@ -33,7 +33,7 @@ extension EndToEnd {
             }
             let version = try #require(try client.run("A2.SET s:lock me").integerValue)
             try tool("snapshot save --node :\(source.port) -o \(file)")
-            #expect(try tool("inspect key t:list --node :\(source.port)").contains(#""a" "b" "c""#))
+            #expect(try tool("inspect key t:list --node :\(source.port)").contains("a b c"))
             source.stop()
             try tool("snapshot diff \(file) \(old)")
             #expect(try tool("inspect key s:lock --data-dir \(old)").contains("me"))

@@ -45,11 +45,14 @@ extension Subcommand {
         "Output file, or - for standard output. The file appears only when it is complete.")
 
     private static let partial = CommandFlag(
-        "partial", "Accept a source that has only some partitions of a spread cluster.")
+        "partial",
+        "Accept a source that has only some partitions of a spread cluster. Of a running node, read only its own.")
 
     private static let spread = [
         CommandFlag(
-            "cluster", "For a node of a spread cluster: read all data, each partition from a node that holds it."),
+            "cluster",
+            "For a node of a spread cluster: read all data, each partition from a node that holds it. This is the default without --partial."
+        ),
         partial,
     ]
 
@@ -60,7 +63,7 @@ extension Subcommand {
     ]
 
     private static let snapshotSave = Subcommand(
-        "save", "Take a snapshot of a running node or of a stopped node's data directory.",
+        "save", "Take a snapshot of a running node or of a data directory.",
         flags: [
             output,
             CommandFlag(
@@ -72,16 +75,15 @@ extension Subcommand {
             "A running node sends one partition at a time and keeps serving clients. A data directory is read "
             + "as it would be at startup, and is not modified.",
         examples: [
-            ("a2 snapshot save --node localhost:6379 -o today.a2s", "back up a running node"),
-            ("a2 snapshot save --cluster -o today.a2s", "back up a cluster whose nodes hold a part each"),
+            ("a2 snapshot save --node localhost:6379 -o today.a2s", "back up all data of a running cluster"),
             ("a2 snapshot save --data-dir /var/lib/a2 -o - --format ndjson", "print all data of a stopped node"),
         ])
 
     private static let snapshotStatus = Subcommand(
         "status", "Summarize a snapshot, or show how far back a data directory can be restored.",
-        operands: "FILE|DIR", operandsMin: 1, operandsMax: 1,
+        operands: "FILE|DIR", operandsMin: 1, operandsMax: 1, flags: [verbose],
         examples: [
-            ("a2 snapshot status today.a2s", "show key counts, sizes, version vectors and the digest"),
+            ("a2 snapshot status today.a2s", "show when it was taken, and its keys by type"),
             ("a2 snapshot status /var/lib/a2", "show the earliest time that can be restored"),
         ])
 
@@ -124,10 +126,12 @@ extension Subcommand {
                     + "a new cluster, with a new cluster id and new timestamps.")
         ] + SharedFlags.credentials,
         description: "With --data-dir, the restored node starts under another replica id, so that it never reuses a "
-            + "timestamp, and fetches newer writes from its peers. With --into and --as-new-writes, the keys "
-            + "are sent to a running node as client writes. With --until, the source is the data directory DIR "
+            + "timestamp, and fetches newer writes from its peers. Otherwise the keys are sent as client "
+            + "writes to the node of --into, by default that of this machine. On a terminal this asks first, and "
+            + "elsewhere it needs --into and --as-new-writes. With --until, the source is the data directory DIR "
             + "of a running or stopped node. For a mistake in a running cluster, use a2 undo.",
         examples: [
+            ("a2 snapshot restore today.a2s", "write its keys into the running cluster"),
             ("a2 snapshot restore today.a2s --data-dir /var/lib/a2", "restore a node"),
             (
                 "a2 snapshot restore today.a2s --into localhost --as-new-writes --keep-existing",

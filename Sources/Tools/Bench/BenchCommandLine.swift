@@ -12,7 +12,7 @@ extension Subcommand {
         examples: [
             ("a2 bench -t set,get -n 1000000 -P 16 -q", "run the tests of redis-benchmark"),
             ("a2 bench --mix get=90,set=10 --rate 20000 --duration 30s", "measure latency at a fixed request rate"),
-            ("a2 bench converge --node :7001,:7002", "measure the convergence of two nodes"),
+            ("a2 bench converge", "measure how soon the nodes of a cluster converge"),
             ("a2 bench linearizable --local 3x1", "check a strong keyspace while nodes fail"),
             ("a2 bench chaos", "check all guarantees on a local cluster under mixed faults"),
             ("a2 bench versus :7001 :7002", "compare the speed of two servers"),
@@ -114,7 +114,8 @@ extension Subcommand {
         "converge", "Measure replication lag and check that nodes converge.",
         flags: benchConnection + benchNodes + benchLoadFlags + benchOpenFlags + benchKeyFlags + [benchDistribution]
             + benchConvergeFlags + benchReportFlags,
-        description: "Increments test keys on all nodes concurrently. Reports when a write becomes visible on each "
+        description: "Increments test keys on all nodes concurrently; a single node stands for its whole cluster. "
+            + "Reports when a write becomes visible on each "
             + "other node, how long the nodes take to converge after the last write, whether every acknowledged "
             + "increment was counted exactly once, and the cost of replication. All times come from this "
             + "process's clock.",

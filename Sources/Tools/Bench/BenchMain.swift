@@ -44,6 +44,10 @@ public enum BenchMain {
     }
 
     private static func dispatch(_ options: BenchOptions) throws(ToolFailure) -> Int32 {
+        var options = options
+        if options.verb == .converge || options.verb == .linearizable && options.localLayout == nil {
+            options.targets = try ConvergeNode.members(named: options.targets)
+        }
         // Comparing only reads two files, so it needs no signal handling.
         if options.verb == .compare { return try CompareVerb(options: options).run() }
         if let notice = Version.slowBuildNotice { Terminal.printError("a2 bench: warning: this build is \(notice)\n") }

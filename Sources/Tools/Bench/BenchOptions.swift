@@ -133,9 +133,6 @@ public struct BenchOptions: Sendable {
         if verb == .linearizable { try checkFaults() }
         if verb == .chaos, localLayout?.nodeCount == 1 { throw Self.usage("chaos needs two nodes or more") }
         if !partitions.isEmpty, verb != .converge { throw Self.usage("--partition is for converge") }
-        if verb == .converge, targets.count < 2 {
-            throw Self.usage("converge needs two nodes or more: --node HOST:PORT,HOST:PORT")
-        }
         if rates != nil, durationSeconds == nil, requests == nil, let total = rates?.totalSeconds, total.isFinite {
             durationSeconds = total
         }

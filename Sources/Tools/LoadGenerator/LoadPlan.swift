@@ -18,8 +18,8 @@ public struct LoadTarget: Sendable {
         self.usesRESP3 = usesRESP3
     }
 
-    /// The target's name in reports.
-    public var name: String { endpoint.label }
+    /// The target's name in reports. The name of the default connection would not say which server that is.
+    public var name: String { endpoint.name == NamedNodes.defaultName ? endpoint.description : endpoint.label }
 
     func connect() throws(SystemError) -> Int32 {
         if let path = endpoint.socketPath { return try Socket.connect(path: path).release() }

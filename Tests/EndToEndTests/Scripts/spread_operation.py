@@ -105,7 +105,7 @@ def tools():
     tool("inspect digest " + " ".join(f"--node :{node.port}" for node in nodes))
     tool(f"cluster status --node {first}")
 
-    assert "--cluster" in tool(f"snapshot save --node {first} -o part.a2s", 1)
+    assert "1000 keys" in tool(f"snapshot save --node {first} -o all.a2s")
     tool(f"snapshot save --node {first} --partial -o part.a2s")
     assert "of 256 partitions" in tool("snapshot status part.a2s")
     for line in "export-rdb part.a2s -o part.rdb", "restore part.a2s --as-new-writes --data-dir part":

@@ -104,7 +104,6 @@ import Testing
                 == .exited(0))
         #expect(try bench("-p", "\(try ServerProcess.freePort())", "-n", "10", "-q").exit == .exited(3))
         #expect(try bench("-n", "x").exit == .exited(2))
-        #expect(try bench("converge", "--node", "a:1").exit == .exited(2))
         let csv = try bench("-p", port, "-a", "secret", "-n", "10", "--csv", "-t", "set", "-3", "--dbnum", "2")
         // The output includes stderr, where a debug build warns that it is slow.
         let rows = csv.output.split(separator: "\n").filter { !$0.hasPrefix("a2 bench: warning: ") }

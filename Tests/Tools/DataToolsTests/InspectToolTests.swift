@@ -121,7 +121,11 @@ private struct LogFixture {
         #expect(result.exit == .exited(0), "\(result.output)")
         let keys = try run("snapshot", saved, "--keys")
         #expect(keys.status == 0 && keys.output.split(separator: "\n").count == 20, "\(keys.output)")
-        #expect(try run("snapshot", saved).output.contains("keys             20"))
+        let plain = try run(saved).output
+        #expect(plain.contains("keys            20") && !plain.contains("incarnation"), "\(plain)")
+        #expect(try run(saved, "--verbose").output.contains("incarnation"))
+        #expect(try run(log.segment).output.contains("\"key:3\" = \"value 3\""))
+        #expect(try run(log.path).output.contains("log/00000001.a2l"))
     }
 
     @Test("A torn end is reported and cut off on demand; damage below is reported and left alone")
@@ -154,11 +158,14 @@ private struct LogFixture {
         #expect(try run("key", "key:1", "--data-dir", log.path).status == 5)
     }
 
-    @Test("Of a directory in use only the log is read, and followed")
+    @Test("A directory in use is read as far as it is written, and its log can be followed")
     func inUse() throws {
         let log = try LogFixture()
         let holder = try DataDirectory(log.path, on: SystemDisk(), for: .serving(processIdentifier: 4242))
-        let refused = try run("segments", "--data-dir", log.path)
+        let listed = try run("segments", "--data-dir", log.path)
+        #expect(listed.status == 0 && listed.output.contains("00000001.a2l"), "\(listed.output)")
+        #expect(try run("key", "key:3", "--data-dir", log.path).output.contains("\"value 3\""))
+        let refused = try run("log", "--data-dir", log.path, "--fix")
         #expect(refused.status == 1 && refused.output.contains("4242"), "\(refused.output)")
         let read = try run("log", "--data-dir", log.path)
         #expect(read.status == 0 && read.output.contains("in use by process 4242"), "\(read.output)")

@@ -35,7 +35,8 @@ enum DoctorVerb {
             }
         } else {
             for result in checks.list where !tool.isQuiet || result.grade != .fine {
-                tool.print("\(result.grade.rawValue.padded(to: 5))  \(result.check.padded(to: 12))  \(result.text)")
+                tool.print(
+                    "\(result.grade.rawValue.padded(to: 5))  \(result.check.padded(to: 12))  ", prose: result.text)
             }
         }
         return checks.failed > 0 ? ExitStatus.negative : ExitStatus.success
@@ -123,9 +124,9 @@ private enum ClusterCheck {
         for name in names {
             do {
                 let survey = try MemberSurvey(NodeAccess.endpoint(name, tool.arguments))
-                try compareClock(with: name, tool, &checks)
                 if clusters.contains(where: { $0.id == survey.clusterID && !$0.id.isEmpty }) { continue }
-                clusters.append((name, survey.clusterID))
+                clusters.append((survey.first.name, survey.clusterID))
+                for member in survey.members where member.isDirect { try compareClock(with: member, &checks) }
                 add(survey.health, to: &checks)
             } catch { checks.add(.failure, "reachable", "\(name): \(error)") }
         }
@@ -140,14 +141,15 @@ private enum ClusterCheck {
         }
         for finding in health.findings {
             let summary = finding.summary(nowUnixMilliseconds: SystemClock.wallMilliseconds)
-            checks.add(
-                finding.isProblem ? .failure : .warning, "health", "\(summary). Next: \(finding.nextStep)",
-                code: finding.code)
+            let text = finding.cause == nil ? "\(summary). Next: \(finding.nextStep)" : "- " + summary
+            checks.add(finding.isProblem ? .failure : .warning, "health", text, code: finding.code)
         }
     }
 
-    private static func compareClock(with name: String, _ tool: Tool, _ checks: inout CheckList) throws {
-        let connection = try NodeAccess.connect(name, tool.arguments)
+    private static func compareClock(with member: SurveyedMember, _ checks: inout CheckList) throws {
+        guard let endpoint = member.endpoint else { return }
+        let name = member.name
+        let connection = try NodeAccess.connect(endpoint, tool: "inspect")
         let before = SystemClock.wallMilliseconds
         let time = try connection.ask("TIME").elements?.compactMap(\.integer).map(NodeHealth.bounded) ?? []
         let after = SystemClock.wallMilliseconds

@@ -3,16 +3,21 @@ import A2Options
 
 extension Subcommand {
     public static let inspect = Subcommand(
-        "inspect", "Inspect write-ahead logs, snapshots and running nodes.",
+        "inspect", "Inspect files, keys and running nodes.",
         flags: [SharedFlags.json, SharedFlags.quiet],
         verbs: [
             inspectLog, inspectSegments, inspectSnapshot, inspectKey, inspectHistory, inspectDigest, inspectVersions,
             inspectPeers,
             inspectNode, inspectDoctor,
         ],
+        defaultVerb: "snapshot",
         description:
-            "Verbs that read a data directory take a shared lock and change nothing, except with --fix. While "
-            + "a node is running, only log and history can read its directory.",
+            "Without a verb, describes the given file: a snapshot, a segment of the log, a data directory or an RDB "
+            + "file. Verbs that read a data directory change nothing, except with --fix, and also work while its node "
+            + "runs.",
+        examples: [
+            ("a2 inspect today.a2s", "describe a file"), ("a2 inspect key user:1", "show a key on every node"),
+        ],
         manual: ManualNotes(
             exitStatuses: [
                 (
@@ -22,6 +27,9 @@ extension Subcommand {
                 (ExitStatus.corruptData, "The log or the snapshot is corrupt. The readable part has been printed."),
             ],
             environment: [SharedFlags.passwordVariable]))
+
+    static let verbose = CommandFlag(
+        "verbose", letter: "v", "Also show internal details, such as timestamps and positions in the log.")
 
     private static let directory = CommandFlag(
         "data-dir", value: "DIR", "Data directory. Default: that of a2.toml, ./a2-data, or that of the systemd unit.")
@@ -52,20 +60,23 @@ extension Subcommand {
         ])
 
     private static let inspectSegments = Subcommand(
-        "segments", "List the segments of the log, and the snapshots.", flags: [directory],
-        examples: [("a2 inspect segments --data-dir /var/lib/a2", "list the files with their sizes and ranges")])
+        "segments", "List the segments of the log, and the snapshots.", flags: [directory, verbose],
+        examples: [("a2 inspect segments --data-dir /var/lib/a2", "list the files with their sizes and times")])
 
     private static let inspectSnapshot = Subcommand(
-        "snapshot", "Print the contents of a snapshot.", operands: "FILE", operandsMin: 1, operandsMax: 1,
-        flags: [CommandFlag("keys", "Print every key.")],
-        examples: [("a2 inspect snapshot today.a2s --keys", "print every key with its metadata")])
+        "snapshot", "Describe a snapshot, or any other file of a node. This is the default verb.", operands: "FILE|DIR",
+        operandsMin: 1, operandsMax: 1,
+        flags: [CommandFlag("keys", "Print every key of a snapshot."), verbose],
+        examples: [("a2 inspect today.a2s --keys", "print every key with its value")])
 
     private static let inspectKey = Subcommand(
-        "key", "Print the value and CRDT metadata of a key.", operands: "KEY", operandsMin: 1, operandsMax: 1,
-        flags: [directory, CommandFlag("db", value: "N", "Database of the key. Default: 0.")] + SharedFlags.online,
+        "key", "Print a key's value on each node, and who has written it.", operands: "KEY", operandsMin: 1,
+        operandsMax: 1,
+        flags: [directory, CommandFlag("db", value: "N", "Database of the key. Default: 0."), verbose]
+            + SharedFlags.online,
         examples: [
-            ("a2 inspect key user:1 --node localhost:6379", "show timestamps, each replica's contribution and the TTL"),
-            ("a2 inspect key user:1 --data-dir /var/lib/a2", "read the key from a stopped node"),
+            ("a2 inspect key user:1 --verbose", "also show its timestamps and other CRDT metadata"),
+            ("a2 inspect key user:1 --data-dir /var/lib/a2", "read the key from the files of one node"),
         ])
 
     private static let inspectHistory = Subcommand(

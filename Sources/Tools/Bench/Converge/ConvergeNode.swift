@@ -10,6 +10,8 @@ struct ConvergeNode: Sendable {
     let target: LoadTarget
     /// The a2 node id or, for another server, its position in the list.
     let id: Int
+    /// The name of an a2 node, or else that of the target.
+    let name: String
     /// Speaks A2.DIGEST.
     let hasDigest: Bool
     /// The node holds only some partitions.
@@ -20,8 +22,24 @@ struct ConvergeNode: Sendable {
         let connection = try ControlConnection(target)
         let info = try connection.call("INFO", "everything")
         id = InfoText(info.text ?? "")["a2_node_id"].flatMap { Int($0) } ?? number + 1
+        name = InfoText(info.text ?? "")["a2_name"] ?? target.name
         isSpread = InfoText(info.text ?? "")["a2_spread"] == "1"
         if case .error = try connection.call("A2.DIGEST") { hasDigest = false } else { hasDigest = true }
+    }
+
+    /// A single target stands for all members of its cluster. Several are taken as they are.
+    static func members(named targets: [LoadTarget]) throws(ToolFailure) -> [LoadTarget] {
+        guard targets.count == 1, let first = targets.first, first.grpcPort == nil else { return targets }
+        let peers = PeerReading.current(
+            among: PeerReading.all(in: try ControlConnection(first).call(PeerReading.command)))
+        return try targets
+            + peers.filter(\.isPresent).map { peer throws(ToolFailure) in
+                guard var endpoint = first.endpoint.sibling(peer.clientAddress) else {
+                    throw .refused("the client address of \(peer.name) is not known: name all nodes with --node")
+                }
+                endpoint.database = first.endpoint.database
+                return LoadTarget(endpoint, usesRESP3: first.usesRESP3)
+            }
     }
 }
 

@@ -31,7 +31,7 @@ struct ConvergeReport {
         var failures: [String] = []
         for check in checks where !check.isRight {
             failures.append(
-                "\(nodes[check.node].target.name): \(check.lost) increments lost, \(check.duplicate) counted twice")
+                "\(nodes[check.node].name): \(check.lost) increments lost, \(check.duplicate) counted twice")
         }
         if drainSeconds == nil { failures.append("the nodes have not converged after \(options.drainSeconds) s") }
         for outcome in outcomes where outcome.healSeconds == nil {
@@ -55,7 +55,7 @@ struct ConvergeReport {
     var text: String {
         let latency = result.latency
         var text = "====== CONVERGE ======\n"
-        for node in nodes { text += "  node \(node.id): \(node.target.name)\n" }
+        for node in nodes { text += "  \(node.name): node \(node.id) at \(node.target.endpoint)\n" }
         text += "  \(result.replies) increments of \(result.plan.shape.keyCount) keys in "
         text += "\(String(fixed: result.seconds, decimals: 2)) seconds, "
         text += "\(String(fixed: result.requestsPerSecond, decimals: 0)) requests per second, "
@@ -76,7 +76,7 @@ struct ConvergeReport {
         text += "  " + ["from", "to", "p50", "p99", "max", "samples"].map { padded($0, 10) }.joined() + "\n"
         for pair in pairs {
             let columns = [
-                "\(nodes[pair.from].id)", "\(nodes[pair.to].id)",
+                nodes[pair.from].name, nodes[pair.to].name,
                 BenchMetric.time(Double(pair.latency.value(atPercentile: 50))),
                 BenchMetric.time(Double(pair.latency.value(atPercentile: 99))),
                 BenchMetric.time(Double(pair.latency.maximum)), "\(pair.latency.totalCount)",
@@ -110,7 +110,7 @@ struct ConvergeReport {
     private var correctness: String {
         var text = "Correctness:\n"
         for check in checks {
-            text += "  node \(nodes[check.node].id): \(check.value) of \(check.acknowledged) acknowledged increments"
+            text += "  \(nodes[check.node].name): \(check.value) of \(check.acknowledged) acknowledged increments"
             text += check.unanswered > 0 ? " (\(check.unanswered) more unanswered)" : ""
             text += check.isRight ? ", none lost, none twice\n" : ", \(check.lost) LOST, \(check.duplicate) TWICE\n"
         }
@@ -124,7 +124,7 @@ struct ConvergeReport {
         }
         for (number, server) in servers.enumerated() {
             guard let cpu = server.cpuMicroseconds, result.seconds > 0 else { continue }
-            text += "  node \(nodes[number].id): \(String(fixed: cpu / 1e4 / result.seconds, decimals: 0))% of a core"
+            text += "  \(nodes[number].name): \(String(fixed: cpu / 1e4 / result.seconds, decimals: 0))% of a core"
             if result.replies > 0 {
                 text += ", \(String(fixed: cpu / Double(result.allReplies), decimals: 2)) µs per request of all"
             }
@@ -135,7 +135,8 @@ struct ConvergeReport {
 
     var json: JSONValue {
         [
-            "nodes": .list(nodes.map { ["id": .number($0.id), "target": .text($0.target.name)] }),
+            "nodes": .list(
+                nodes.map { ["id": .number($0.id), "name": .text($0.name), "target": .text($0.target.name)] }),
             "visibility": .list(pairs.map(json)),
             "visibility_resolution_us": .integer(resolutionMicroseconds),
             "drain_seconds": .optional(drainSeconds), "drain_resolution_seconds": .number(drainStepSeconds),

@@ -44,6 +44,11 @@ struct ConvergeVerb {
     }
 
     func run() throws(ToolFailure) -> Int32 {
+        guard options.targets.count > 1 else {
+            throw BenchOptions.usage(
+                "converge needs two nodes or more, and \(options.targets[0].name) has no peer: --node HOST:PORT,HOST:PORT"
+            )
+        }
         let plan = plan
         let started = SystemClock.wallMilliseconds
         var nodes: [ConvergeNode] = []

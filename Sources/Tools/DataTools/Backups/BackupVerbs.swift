@@ -83,7 +83,8 @@ public enum BackupVerbs {
         tool.print("\(result): \(keyCount) keys as of \(TimeText.utc(time, now: SystemClock.wallMilliseconds)).")
         if uncertainty > 0 {
             tool.print(
-                "The nodes' clocks differed or were set then, so that time is uncertain by \(String(roughMilliseconds: uncertainty))."
+                "The nodes' clocks differed or were set then, so that time is uncertain by "
+                    + (uncertainty < 2000 ? "\(uncertainty) ms." : String(roughMilliseconds: uncertainty) + ".")
             )
         }
     }

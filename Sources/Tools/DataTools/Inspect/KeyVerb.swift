@@ -12,14 +12,25 @@ import A2Storage
 import A2ToolSupport
 
 public enum KeyVerb {
+    public static func database(_ tool: Tool) throws -> Int {
+        try tool.arguments.integer("db", in: 0...Limits.storedDatabases - 1) ?? 0
+    }
+
+    /// Without a flag or a default connection, a node of this machine is asked unless there is a data directory here.
+    public static func asksNodes(_ tool: Tool) throws -> Bool {
+        if tool.has("data-dir") {
+            if NodeAccess.namesNode(tool.arguments) { throw UsageError("--node and --data-dir cannot be combined") }
+            return false
+        }
+        return try NodeAccess.namesNode(tool.arguments) || NamedNodes.load().find(NamedNodes.defaultName) != nil
+            || Files.permissions(tool.dataDirectory) == nil
+    }
+
+    /// For running nodes this prints only JSON. The console's `KeyInspection` has their text.
     public static func run(_ tool: Tool) throws -> Int32 {
         let name = Array(try tool.operand(0, "KEY").utf8)
-        let database = try tool.arguments.integer("db", in: 0...Limits.storedDatabases - 1) ?? 0
-        if tool.value("data-dir") != nil, NodeAccess.namesNode(tool.arguments) {
-            throw UsageError("--node and --data-dir cannot be combined")
-        }
-        let hasDefault = try !tool.has("data-dir") && NamedNodes.load().find(NamedNodes.defaultName) != nil
-        if hasDefault || NodeAccess.namesNode(tool.arguments) { return try onNodes(name, database, tool) }
+        let database = try database(tool)
+        if try asksNodes(tool) { return try onNodes(name, database, tool) }
         let snapshot = try DirectorySnapshot(tool.dataDirectory, tool, only: (database, name))
         let state = snapshot.keyState(database: database, key: name)
         let elements = try elements(of: name, database, in: snapshot)
@@ -35,7 +46,7 @@ public enum KeyVerb {
                 if let state { json.state(state) }
             }
         } else {
-            tool.print(KeyDescription.rows(name, database, state, elements: elements))
+            tool.print(KeyDescription.rows(name, state, elements: elements, isVerbose: tool.has("verbose")))
         }
         return ExitStatus.success
     }
@@ -77,7 +88,7 @@ public enum KeyVerb {
             "\(holder) has no copy of the key's partition: A2.PLACEMENT \(partition) names the nodes that do")
     }
 
-    private static func absent(_ name: [UInt8], _ tool: Tool) -> Int32 {
+    public static func absent(_ name: [UInt8], _ tool: Tool) -> Int32 {
         tool.warn("\(DiffVerb.quoted(name)) is not there")
         return ExitStatus.negative
     }
@@ -95,19 +106,14 @@ public enum KeyVerb {
                 continue
             }
             let value = value(of: name) { try connection.ask($0) }
-            if tool.isJSON {
-                tool.printJSON { json in
-                    json.field("node", node)
-                    json.field("db", database)
-                    json.field("key", name)
-                    if let value { json.field("contains", value) }
-                    json.key("meta")
-                    json.reply(reply)
-                }
-            } else {
-                tool.print("\(node):")
-                let rows = entries.map { ("  " + ($0.key.text ?? ""), ReplyText.short($0.value)) }
-                tool.print(rows + (value.map { [("  contains", $0)] } ?? []))
+            let label = try connection.info("a2")["a2_name"] ?? node
+            tool.printJSON { json in
+                json.field("node", node == NamedNodes.defaultName ? label : node)
+                json.field("db", database)
+                json.field("key", name)
+                if let value { json.field("contains", value) }
+                json.key("meta")
+                json.reply(reply)
             }
         }
         return status
@@ -122,30 +128,42 @@ enum KeyDescription {
             + (parts.count > shownElementsMax ? " …" : "")
     }
 
-    static func rows(_ name: [UInt8], _ database: Int, _ state: KeyState?, elements: String?) -> [(String, String)] {
-        var rows = [
-            ("key", DiffVerb.quoted(name)), ("database", "\(database)"),
+    /// The names are those of the console's `:show`.
+    static func rows(_ name: [UInt8], _ state: KeyState?, elements: String?, isVerbose: Bool) -> [(String, String)] {
+        var rows = [("key", DiffVerb.quoted(name))]
+        if let elements { rows.append(("value", elements)) }
+        if let state {
+            if elements == nil {
+                let value = state.visible(at: .min).map { LogText.shown($0) } ?? "absent"
+                rows += [("value", value), ("expires", state.deadline(at: .min).map { TimeText.utc($0) } ?? "never")]
+            }
+            rows += [
+                ("written by", state.modified.replica.label),
+                ("written", TimeText.utc(state.modified.unixMilliseconds)),
+            ]
+            for run in state.cell.runs {
+                let range = isVerbose ? " (\(run.start) to \(run.last))" : ""
+                rows.append(("added by " + run.last.replica.label, StampText.amount(run.sum) + range))
+            }
+        }
+        guard isVerbose else { return rows }
+        rows += [
             ("slot", "\(name.withView { Slots.slot(of: $0) })"),
             ("partition", "\(name.withView { Slots.partition(of: $0) })"),
         ]
-        if let elements { rows.append(("contains", elements)) }
         guard let state else { return rows }
-        if elements == nil { rows.append(("shows", KeyedState(state: state, encoded: []).shown)) }
-        rows += [("last write", state.modified.description), ("", TimeText.utc(state.modified.unixMilliseconds))]
+        rows.append(("stamp", state.modified.description))
         for base in state.cell.bases {
             rows.append(
                 (
-                    "value",
-                    LogText.shown(base.value) + LogText.until(base.deadline) + "  \(base.dot)"
+                    "value of \(base.dot)",
+                    LogText.shown(base.value) + LogText.until(base.deadline)
                         + (base.isSettled ? ", settled" : "")
                 ))
         }
         for patch in state.cell.patches {
             rows.append(
                 ("patch", patch.operations.map { LogText.shown($0) }.joined(separator: ", ") + "  \(patch.stamp)"))
-        }
-        for run in state.cell.runs {
-            rows.append(("replica \(run.last.replica)", "+ \(StampText.amount(run.sum))  \(run.start) to \(run.last)"))
         }
         if !state.cell.epoch.isZero { rows.append(("epoch", "since the DEL at \(state.cell.epoch)")) }
         for reset in state.cell.resets { rows.append(("reset", "\(StampText.amount(reset.sum))  up to \(reset.dot)")) }
@@ -189,10 +207,16 @@ extension JSONWriter {
 
 public enum InspectSnapshotVerb {
     public static func run(_ tool: Tool) throws -> Int32 {
-        let source = try SnapshotOpening.file(try tool.operand(0, "FILE"))
+        let path = try tool.operand(0, "FILE")
+        let source =
+            try SnapshotOpening.isDirectory(path) ? SnapshotOpening.directory(path, tool) : SnapshotOpening.file(path)
         let survey = try SnapshotSurvey(source, tool)
         guard tool.has("keys") else {
-            if tool.isJSON { tool.printJSON { survey.write(to: &$0) } } else { tool.print(survey.rows) }
+            if tool.isJSON {
+                tool.printJSON { survey.write(to: &$0) }
+            } else {
+                tool.print(survey.rows(isVerbose: tool.has("verbose")))
+            }
             return ExitStatus.success
         }
         _ = try source.forEachSection { (partition, _, state) throws(ToolFailure) in
@@ -214,17 +238,20 @@ public enum InspectSnapshotVerb {
                 json.entry(entry)
             }
         }
+        func print(_ cell: DatabaseKey, _ stamp: Stamp, _ value: String, isVisible: Bool = true) {
+            if tool.has("verbose") { return tool.print("\(partition)  \(cell.shown)  \(stamp)  \(value)") }
+            if isVisible, cell.database < Limits.databasesMax { tool.print("\(cell.shown)  \(value)") }
+        }
         switch entry {
         case .plain(let plain):
             let value = plain.integer.map { String($0) } ?? LogText.shown(plain.value.array)
-            tool.print(
-                "\(partition)  \(DatabaseKey(plain.place).shown)  \(plain.stamp)  "
-                    + value + LogText.until(plain.deadline))
+            print(DatabaseKey(plain.place), plain.stamp, value + LogText.until(plain.deadline))
         case .general(let place, let state):
-            tool.print(
-                "\(partition)  \(DatabaseKey(place).shown)  \(state.modified)  "
-                    + KeyedState(state: state, encoded: []).shown)
-        case .name(let hash): tool.print("\(partition)  (a name of hash \(String(hash, radix: 16)))")
+            print(
+                DatabaseKey(place), state.modified, KeyedState(state: state, encoded: []).shown,
+                isVisible: state.visible(at: .min) != nil)
+        case .name(let hash):
+            if tool.has("verbose") { tool.print("\(partition)  (a name of hash \(String(hash, radix: 16)))") }
         }
     }
 }

@@ -77,7 +77,7 @@ struct LogReading {
     let scans: [LogSegmentScan]
     /// The corruption found; nil if there is at most a torn tail.
     let problem: StorageError?
-    let tornBytes: Int
+    var tornBytes: Int
 
     init(_ directory: borrowing DataDirectory) throws {
         let manifest = try Manifest.read(from: directory)
@@ -298,8 +298,12 @@ private enum LogFix {
 /// `a2 inspect segments`.
 public enum SegmentsVerb {
     public static func run(_ tool: Tool) throws -> Int32 {
-        let directory = try DataDirectory(tool.dataDirectory, on: SystemDisk(), for: .reading)
-        let reading = try LogReading(directory)
+        var isInUse = false
+        let directory = try DataDirectory.forInspection(tool.dataDirectory, tool, isInUse: &isInUse)
+        var reading = try LogReading(directory)
+        // A batch that is written during the scan can look like damage.
+        for _ in 0..<3 where isInUse && reading.problem != nil { reading = try LogReading(directory) }
+        if isInUse { reading.tornBytes = 0 }
         let manifest = try Manifest.read(from: directory)
         if tool.isJSON {
             tool.printJSON { json in
@@ -333,18 +337,28 @@ public enum SegmentsVerb {
                 if let problem = reading.problem { json.field("problem", problem.description) }
             }
         } else {
-            for (segment, scan) in zip(reading.files.segments, reading.scans) {
-                let last = scan.batchCount > 0 ? TimeText.utc(scan.lastUnixMilliseconds) : "-"
-                tool.print(
-                    "\(segment.path)  positions \(segment.header.position) to \(scan.end)  \(scan.batchCount) batches  "
-                        + "\(scan.entryCount) entries  last \(last)" + (scan.problem.map { "  (\($0))" } ?? ""))
-            }
-            for facts in manifest.snapshots {
-                tool.print(
-                    "\(facts.fileName)  \(facts.keys) keys  taken \(TimeText.utc(facts.createdUnixMilliseconds))  log from "
-                        + "\(facts.start)")
-            }
+            printTable(reading, manifest, tool)
         }
         return reading.report(tool)
+    }
+
+    private static func printTable(_ reading: LogReading, _ manifest: Manifest, _ tool: Tool) {
+        let snapshots = manifest.snapshots.map { facts in
+            [
+                "snapshot/" + facts.fileName, "\(facts.keys) keys", TimeText.utc(facts.createdUnixMilliseconds),
+                "from \(facts.start)",
+            ]
+        }
+        let segments = zip(reading.files.segments, reading.scans).map { segment, scan in
+            let bytes = String(humanBytes: Int(clamping: scan.end - min(segment.header.position, scan.end)))
+            return [
+                segment.path.split(separator: "/").suffix(2).joined(separator: "/"), bytes + " of writes",
+                scan.batchCount > 0 ? TimeText.utc(scan.lastUnixMilliseconds) : "-",
+                "\(segment.header.position) to \(scan.end), \(scan.batchCount) batches, \(scan.entryCount) entries"
+                    + (scan.problem.map { " (\($0))" } ?? ""),
+            ]
+        }
+        let rows = [["FILE", "CONTAINS", "UP TO", "POSITIONS"]] + snapshots + segments
+        tool.print(table: tool.has("verbose") ? rows : rows.map { Array($0.dropLast()) })
     }
 }

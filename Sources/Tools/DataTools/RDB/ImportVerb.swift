@@ -211,6 +211,32 @@ public enum ImportVerb {
         return report.isComplete || tool.has("skip-unsupported") ? status : ExitStatus.negative
     }
 
+    /// `a2 inspect` of an RDB file: its keys by type, and those that an import would skip.
+    public static func describe(_ path: String, _ tool: Tool) throws -> Int32 {
+        var report = ImportReport()
+        var counts: [ValueType: Int] = [:]
+        try RDBFile(path, ImportRules(tool), tool).forEachKey(&report) { key in
+            if key.database < Limits.databasesMax { counts[key.type, default: 0] += 1 }
+        }
+        let types = ValueType.allCases.compactMap { type in counts[type].map { ("\(type.rules.pluralName)", $0) } }
+        let skipped = report.skipped.sorted(by: <)
+        if tool.isJSON {
+            tool.printJSON { json in
+                json.field("file", path)
+                json.field("keys", report.keys)
+                for (name, count) in types { json.field(name, count) }
+                json.field("expired", report.expired)
+                json.field("skipped", skipped.reduce(0) { $0 + $1.value })
+            }
+            return ExitStatus.success
+        }
+        var rows = [("file", path), ("format", "RDB of Redis or Valkey"), ("keys", "\(report.keys)")]
+        rows += types.map { ("  " + $0, "\($1)") } + [("expired", "\(report.expired)")]
+        tool.print(rows + skipped.map { ("not supported", "\($1): \($0)") })
+        tool.note("to import it, see: a2 help snapshot import-rdb")
+        return ExitStatus.success
+    }
+
     /// Reads the whole dump once, so that a bad one changes nothing. Its checksum is at the end, and a damaged value
     /// must not replace a good one.
     private static func verify(_ source: any ImportSource) throws(ToolFailure) {

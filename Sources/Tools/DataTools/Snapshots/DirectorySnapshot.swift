@@ -1,5 +1,5 @@
 /// A data directory as a snapshot: its newest snapshot plus the later log, replayed as at startup. The directory is not
-/// changed, and no node may be running on it.
+/// changed. If its node runs, the log is read as far as it is written.
 import A2Base
 import A2CRDT
 import A2Commands
@@ -27,14 +27,15 @@ final class DirectorySnapshot: SnapshotSource {
     /// `only`: the one key that the caller reads, so that other keyspaces are not replayed.
     init(_ path: String, _ tool: Tool, only: (database: Int, key: [UInt8])? = nil) throws {
         self.path = path
-        let directory = try DataDirectory(path, on: SystemDisk(), for: .reading)
+        var isInUse = false
+        let directory = try DataDirectory.forInspection(path, tool, isInUse: &isInUse)
         let identity = try IdentityFile.read(from: directory)
         let start = try StartingPoint.find(in: directory, try Manifest.read(from: directory))
         let manifest = try Manifest.read(from: directory)
         let log = try LogRecovery.open(
             directory, from: start.from, durable: max(identity.logPosition, manifest.durablePosition),
             owner: identity.owner)
-        tornBytes = log.tornBytes
+        tornBytes = isInUse ? 0 : log.tornBytes
         let own = SnapshotDescription(
             header: SnapshotHeader(
                 createdUnixMilliseconds: SystemClock.wallMilliseconds, owner: identity.owner,

@@ -52,12 +52,15 @@ extension SnapshotSource {
 }
 
 extension Tool {
+    /// Whether a node of a spread cluster stands for all data, rather than for its own partitions.
+    var readsCluster: Bool { has("cluster") || !has("partial") }
+
     func accept(_ partitions: PartitionSet, of name: String) throws(ToolFailure) {
         guard partitions != .all else { return }
         let fact = "\(name) has only \(partitions.count) of the \(Slots.partitionCount) partitions of a spread cluster"
         guard has("partial") else {
             throw .refused(
-                "\(fact). For all data, read a running node with --cluster; to go on with this part, add --partial")
+                "\(fact). For all data, name a running node; to continue with this part, add --partial")
         }
         warn(fact)
     }

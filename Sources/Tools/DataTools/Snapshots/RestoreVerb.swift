@@ -27,11 +27,10 @@ public enum RestoreVerb {
             throw UsageError("\(file) is a directory: give the time to restore with --until")
         }
         let source = try SnapshotOpening.file(file)
-        if let node = tool.value("into") {
+        guard tool.value("into") == nil, let path = tool.value("data-dir") else {
+            let node = try tool.value("into") ?? NodeAccess.nodes(tool.arguments)[0]
+            try confirmWrites(of: file, into: node, tool)
             return try restore(source.restricted(to: try source.partitions(tool)), into: node, tool)
-        }
-        guard let path = tool.value("data-dir") else {
-            throw UsageError("restore needs --data-dir DIR, or --into URI --as-new-writes")
         }
         // Validate everything before creating anything.
         let survey = try SnapshotSurvey(source, tool)
@@ -142,12 +141,24 @@ public enum RestoreVerb {
         }
     }
 
-    private static func restore(_ source: any SnapshotSource, into node: String, _ tool: Tool) throws -> Int32 {
-        guard tool.has("as-new-writes") else {
-            throw UsageError(
-                "--into overwrites the cluster's keys with those of the snapshot: confirm with --as-new-writes")
-        }
+    /// A script has to name both the node and the effect, so that a forgotten --data-dir overwrites no cluster.
+    private static func confirmWrites(of file: String, into node: String, _ tool: Tool) throws {
         guard tool.value("data-dir") == nil else { throw UsageError("--into and --data-dir cannot be combined") }
+        if tool.has("dry-run") || tool.has("into") && tool.has("as-new-writes") { return }
+        let target = try NodeAccess.endpoint(node, tool.arguments)
+        let effect = tool.has("keep-existing") ? "adds the missing keys to" : "overwrites the keys of"
+        guard Terminal.isTerminal(0), file != "-" else {
+            // A URI may contain a password.
+            let flags = (tool.has("into") ? "" : "--into \(node) ") + "--as-new-writes"
+            throw UsageError(
+                "this \(effect) the cluster at \(target): confirm by adding \(flags)"
+                    + (tool.has("into") ? "" : ". To create a data directory instead, give --data-dir DIR"))
+        }
+        try tool.confirm(
+            "Restoring \(file) \(effect) the cluster at \(target), in all regions.", question: "Restore it?")
+    }
+
+    private static func restore(_ source: any SnapshotSource, into node: String, _ tool: Tool) throws -> Int32 {
         let isDry = tool.has("dry-run")
         let writer = isDry ? nil : try NodeWriter(try NodeAccess.connect(node, tool.arguments))
         try warnOfMissingKeyspaces(of: source, on: node, tool)

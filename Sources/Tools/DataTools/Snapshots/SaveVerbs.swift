@@ -50,7 +50,7 @@ public enum SaveVerb {
             let nodes = try NodeAccess.nodes(tool.arguments)
             guard nodes.count == 1 else { throw UsageError("save takes one --node") }
             source = try NodeSnapshot(
-                try NodeAccess.connect(nodes[0], tool.arguments), tool, readsCluster: tool.has("cluster"))
+                try NodeAccess.connect(nodes[0], tool.arguments), tool, readsCluster: tool.readsCluster)
         }
         let partitions = try source.partitions(tool)
         if format == .resp { source = source.restricted(to: partitions) }

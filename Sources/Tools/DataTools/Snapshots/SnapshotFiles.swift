@@ -79,12 +79,16 @@ public enum SnapshotOpening {
             return try BinarySnapshot(contents, named: "standard input")
         }
         let beginning = try ByteSource(path: path).peek(64)
-        if ["REDIS", "VALKEY"].contains(where: { beginning.starts(with: $0.utf8) }) {
+        if isRDB(beginning) {
             throw .corrupt(
-                "\(path) is an RDB file of Redis or Valkey, and no snapshot of a2. To check it: a2 snapshot import-rdb \(path) --check"
+                "\(path) is an RDB file of Redis or Valkey, and not a snapshot of a2. To check it: a2 inspect \(path)"
             )
         }
         return isText(beginning) ? TextSnapshot(path) : try BinarySnapshot(path)
+    }
+
+    static func isRDB(_ beginning: [UInt8]) -> Bool {
+        ["REDIS", "VALKEY"].contains { beginning.starts(with: $0.utf8) }
     }
 
     private static func isText(_ beginning: [UInt8]) -> Bool {
@@ -108,7 +112,7 @@ public enum SnapshotOpening {
     static func anything(_ text: String, _ tool: Tool) throws -> any SnapshotSource {
         if NodeAccess.isNode(text) {
             return try NodeSnapshot(
-                try NodeAccess.connect(text, tool.arguments), tool, readsCluster: tool.has("cluster"))
+                try NodeAccess.connect(text, tool.arguments), tool, readsCluster: tool.readsCluster)
         }
         if isDirectory(text) { return try directory(text, tool) }
         return try file(text)

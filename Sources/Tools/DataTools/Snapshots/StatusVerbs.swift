@@ -16,7 +16,11 @@ public enum StatusVerb {
             return ExitStatus.success
         }
         let survey = try SnapshotSurvey(try SnapshotOpening.file(path), tool)
-        if tool.isJSON { tool.printJSON { survey.write(to: &$0) } } else { tool.print(survey.rows) }
+        if tool.isJSON {
+            tool.printJSON { survey.write(to: &$0) }
+        } else {
+            tool.print(survey.rows(isVerbose: tool.has("verbose")))
+        }
         return ExitStatus.success
     }
 
@@ -139,31 +143,30 @@ public struct SnapshotSurvey {
         newest = versions.stamps.max() ?? .zero
     }
 
-    private var owner: String {
-        "\(header.owner.node)" + (header.owner.replica == header.owner.node ? "" : " (replica \(header.owner.replica))")
-    }
-
     private var keysByType: [(name: String, count: Int)] {
         ValueType.allCases.map { ($0.rules.pluralName.description, digest.keys(of: $0)) }
     }
 
-    var rows: [(String, String)] {
-        let head = [
-            ("file", name), ("format version", "\(SnapshotHeader.version)"), ("cluster", header.clusterName),
-            ("node", owner), ("incarnation", String(header.owner.incarnation, radix: 16)),
-            ("created", TimeText.utc(header.createdUnixMilliseconds)), ("keys", "\(digest.keys)"),
+    func rows(isVerbose: Bool) -> [(String, String)] {
+        var rows = [
+            ("file", name), ("taken", TimeText.utc(header.createdUnixMilliseconds)),
+            ("from", "node \(header.owner.node) of cluster '\(header.clusterName)'"), ("keys", "\(digest.keys)"),
         ]
-        let tail = [
-            ("with a deadline", "\(digest.volatileKeys)"),
+        rows += keysByType.filter { $0.count > 0 }.map { ("  " + $0.name, "\($0.count)") }
+        rows += [("with a TTL", "\(digest.volatileKeys)"), ("size of values", String(humanBytes: digest.valueBytes))]
+        if isVerbose || !footer.holding.isEverything {
+            rows.append(("partitions", footer.holding.isEverything ? "\(footer.partitionCount)" : "\(footer.holding)"))
+        }
+        guard isVerbose else { return rows }
+        return rows + [
+            ("format version", "\(SnapshotHeader.version)"), ("replica", "\(header.owner.replica)"),
+            ("incarnation", String(header.owner.incarnation, radix: 16)),
             ("with a history", "\(digest.unsettledKeys)"), ("removes waiting", "\(pendingRemoves)"),
-            ("values", String(humanBytes: digest.valueBytes)), ("states", String(humanBytes: stateBytes)),
-            ("partitions", footer.holding.isEverything ? "\(footer.partitionCount)" : "\(footer.holding)"),
-            ("log", "\(header.start) to \(footer.end)"),
+            ("states", String(humanBytes: stateBytes)), ("log", "\(header.start) to \(footer.end)"),
             ("digest", Fingerprint.hexadecimal(footer.digest)), ("digest now", now.text),
             ("stable up to", cut.isZero ? "-" : TimeText.utc(cut.unixMilliseconds)),
             ("versions", versions.stamps.map(\.description).joined(separator: " ")),
         ]
-        return head + keysByType.map { ($0.name, "\($0.count)") } + tail
     }
 
     func write(to json: inout JSONWriter) {

@@ -23,7 +23,7 @@ public enum ComparedSide {
             self =
                 try connection.info()["a2_version"] == nil
                 ? .server(try LiveRedis(connection, ImportRules(tool), tool))
-                : .snapshot(try NodeSnapshot(connection, tool, readsCluster: tool.has("cluster")))
+                : .snapshot(try NodeSnapshot(connection, tool, readsCluster: tool.readsCluster))
             return
         }
         let isFile = text != "-" && !SnapshotOpening.isDirectory(text)
