@@ -34,7 +34,7 @@ final class DemoShop: Sendable {
         let number = Int(random.next() % UInt64(products.count))
         var lines = [
             "HGETALL user:\(user)", "HGETALL product:\(number)", "INCR visits", "PFADD visitors \(user)",
-            "SET session:\(region):\(user) open EX 60",
+            "SET session:\(region):\(user) open EX 3600",
         ]
         if random.next() % 4 == 0 {
             lines += [

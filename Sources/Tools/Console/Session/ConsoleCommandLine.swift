@@ -8,7 +8,8 @@ extension Subcommand {
         operandsMax: .max, flags: SharedFlags.connection + SharedFlags.nodes + consoleFlags + SharedFlags.output,
         stopsAtOperand: true,
         description: "Without a command, reads lines from standard input; on a terminal it offers completion, hints "
-            + "and history. With a command, runs it and exits. Flags must come before the command. NODE is a "
+            + "and history. With a command, runs it and exits. Flags come before the command, but "
+            + "a format such as --json may also follow one that cannot take it as an argument to write. NODE is a "
             + "URI, HOST:PORT, :PORT or a named connection. A line is a server command or a "
             + "console command (:help lists them), optionally after @NODE or @all. The console also works with "
             + "Redis, Valkey and their clusters, and follows MOVED and ASK to the nodes that CLUSTER NODES "

@@ -38,6 +38,10 @@ struct ConsolePlan {
         try readSettings(arguments, environment)
         settings.connectionFlags = endpoint.connectionFlags(
             arguments, isOperand: operands.count < arguments.operands.count)
+        if !["stdin", "tag", "eval"].contains(where: arguments.has), let format = Self.formatFlag(ending: operands) {
+            settings.format = format
+            operands.removeLast()
+        }
         if let timeout = try arguments.duration("timeout") {
             guard timeout.milliseconds > 0 else { throw arguments.usage("--timeout: longer than 0") }
             timeoutMilliseconds = timeout.milliseconds
@@ -116,6 +120,23 @@ struct ConsolePlan {
         }
         if let variable = environment["REDISCLI_AUTH"], !variable.isEmpty { return variable }
         return nil
+    }
+
+    /// The format that a flag after the command asks for, as in GET k --json. Nil if the word may be an argument: a
+    /// command that writes, such as RPUSH k a --json, keeps every word that it can take.
+    private static func formatFlag(ending operands: [String]) -> ReplyFormat? {
+        let formats: [String: ReplyFormat] = [
+            "--json": .json, "--raw": .raw, "--csv": .csv, "--table": .table, "--no-raw": .typed,
+        ]
+        let words = operands.drop { $0.hasPrefix("@") }.dropLast().map { Array($0.utf8) }
+        guard let format = operands.last.flatMap({ formats[$0] }),
+            let found = words.first?.withView({ CommandTable.shared.find($0) })
+        else { return nil }
+        let second = found.pointee.isContainer ? words.dropFirst().first : nil
+        let row = (second?.withView { found.pointee.subcommand(named: $0) } ?? found).pointee
+        guard row.accepts(argumentCount: words.count) else { return nil }
+        let onlyReads = !row.flags.isDisjoint(with: [.readOnly, .informative]) && !row.flags.contains(.runsScript)
+        return onlyReads || !row.accepts(argumentCount: words.count + 1) ? format : nil
     }
 
     private mutating func readSettings(_ arguments: ParsedArguments, _ environment: [String: String]) throws {

@@ -81,14 +81,16 @@ struct ViewDigest: ClusterView {
             return reading.cluster.nodes[reading.compared[place].index].stateCell
         }
         guard agreement != .equal else { return isIncomplete ? ViewCell("compared") : ViewCell("equal", .good) }
+        // The row must not contradict the sentence, which calls such a node one that agrees.
+        let difference = agreement == .inFlight && fault(of: place) == nil ? agreement.word : "differs"
         // Goes by the differing keys in a spread cluster, whose root digests always differ because the nodes hold
         // different partitions.
         guard !reading.cluster.isSpread else {
             return reading.keys.contains { $0.outliers.contains(place) }
-                ? ViewCell("differs", agreement.tone) : ViewCell("")
+                ? ViewCell(difference, agreement.tone) : ViewCell("")
         }
         let roots = AgreementLook(fingerprints: reading.compared.map { $0.root }, versions: [])
-        return roots.outliers.contains(place) ? ViewCell("differs", agreement.tone) : ViewCell("")
+        return roots.outliers.contains(place) ? ViewCell(difference, agreement.tone) : ViewCell("")
     }
 
     /// The answer: "eu and us agree; ap is 6.7 s behind and differs in 2 keys".
