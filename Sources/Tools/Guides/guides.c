@@ -17,6 +17,9 @@ static const unsigned char *const texts[] = {
 #embed "caches-and-sessions.md" suffix(, 0)
     },
     (const unsigned char[]){
+#embed "quotas.md" suffix(, 0)
+    },
+    (const unsigned char[]){
 #embed "monitoring.md" suffix(, 0)
     },
     (const unsigned char[]){

@@ -6,7 +6,8 @@ import A2Options
 
 extension Subcommand {
     public static let all: [Subcommand] = [
-        demo, serve, status, top, console, undo, cluster, bench, backup, snapshot, migrate, plan, inspect, report,
+        demo, serve, status, top, console, undo, cluster, bench, backup, snapshot, migrate, plan,
+        inspect, report,
         certificates, generate,
         Subcommand(
             "completions", "Print completions for a shell.", operands: "bash|zsh|fish", operandsMin: 1, operandsMax: 1,
@@ -16,9 +17,13 @@ extension Subcommand {
             examples: [("a2 completions bash > /usr/share/bash-completion/completions/a2", "install for bash")]),
         Subcommand("version", "Print the version.", examples: [("a2 version", "print the version")]),
         Subcommand(
-            "help", "Show help for a subcommand, a guide or a finding.", operands: "[SUBCOMMAND [VERB] | GUIDE | CODE]",
-            operandsMax: 2,
-            examples: [("a2 help serve", "list all options of serve"), ("a2 help guides", "list the guides")]),
+            "help", "Show help for anything: a subcommand, guide, command, error, option or finding.",
+            operands: "[WORD...]", operandsMax: .max,
+            description: "Words that name none of these are searched for in the guides and the reference.",
+            examples: [
+                ("a2 help serve", "list all options of serve"), ("a2 help guides", "list the guides"),
+                ("a2 help CROSSKEYSPACE", "explain an error"), ("a2 help 'rate limit'", "search the manual"),
+            ]),
         Subcommand(
             "man", "Print a generated manual page.", operands: "PAGE", operandsMin: 1, operandsMax: 1, isHidden: true),
     ]
@@ -40,7 +45,11 @@ extension ParsedArguments {
             guard let known = Subcommand.named(name) else { throw Self.unknown(name) }
             subcommand = known
         }
-        try self.init(subcommand, Array(arguments.dropFirst()))
+        let words = Array(arguments.dropFirst())
+        // An option that help is asked about is an operand, as in a2 help --maxmemory.
+        let asksAboutFlag =
+            subcommand.name == "help" && words.first.map { !["-h", "--help", "--"].contains($0) } == true
+        try self.init(subcommand, asksAboutFlag ? ["--"] + words : words)
     }
 
     private static func subcommand(_ name: String) -> Subcommand {

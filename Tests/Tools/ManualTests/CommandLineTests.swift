@@ -174,12 +174,12 @@ import Testing
         #expect(try Help.text(forWords: []) == Help.overview)
         #expect(try Help.text(forWords: ["bench", "converge"]).contains("Usage: a2 bench converge"))
         let word = #expect(throws: UsageError.self) { try Help.text(forWords: ["sevre"]) }
-        #expect(word?.description == "unknown subcommand 'sevre'; did you mean 'serve'?\nTry 'a2 help'.")
+        #expect(word?.description == "the manual has nothing on 'sevre'; did you mean 'serve'?\nTry 'a2 help'.")
         let verb = #expect(throws: UsageError.self) { try Help.text(forWords: ["bench", "convrege"]) }
         #expect(
             verb?.description == "unknown verb 'convrege' of a2 bench; did you mean 'converge'?\nTry 'a2 help bench'.")
-        let none = #expect(throws: UsageError.self) { try Help.text(forWords: ["serve", "now"]) }
-        #expect(none?.description == "a2 serve has no verbs\nTry 'a2 help serve'.")
+        let none = #expect(throws: UsageError.self) { try Help.text(forWords: ["serve", "quux"]) }
+        #expect(none?.description == "the manual has nothing on 'serve quux'\nTry 'a2 help serve'.")
     }
 
     @Test("The nearest word is a likely one or none")

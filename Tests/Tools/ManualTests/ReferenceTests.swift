@@ -37,7 +37,7 @@ import Testing
                 #expect(known.contains(page), "\(path): there is no page \(page)")
             }
             for topic in Set(Self.topics(in: text)) {
-                let help = try? Help.text(forWords: [topic])
+                let help = Help.page(forWords: [topic])
                 #expect(help != nil, "\(path): a2 help does not know \(topic)")
             }
         }

@@ -10,6 +10,7 @@ import Testing
         arguments: [
             ([], "help", []), (["--help"], "help", []), (["-V"], "version", []),
             (["help", "serve"], "help", ["serve"]), (["help", "bench", "run"], "help", ["bench", "run"]),
+            (["help", "--maxmemory"], "help", ["--maxmemory"]),
             (["completions", "--", "bash"], "completions", ["bash"]),
         ] as [([String], String, [String])])
     func subcommands(_ words: [String], _ subcommand: String, _ operands: [String]) throws {
@@ -32,7 +33,6 @@ import Testing
             (["version", "--port", "1"], "unknown flag '--port'\nTry 'a2 help version'."),
             (["serve", "--no-port"], "unknown flag '--no-port'\nTry 'a2 help serve'."),
             (["completions"], "completions needs bash|zsh|fish\nTry 'a2 help completions'."),
-            (["help", "a", "b", "c"], "unexpected argument 'c'\nTry 'a2 help help'."),
         ])
     func usageErrors(_ words: [String], _ expected: String) {
         let error = #expect(throws: UsageError.self) { _ = try ParsedArguments(words) }

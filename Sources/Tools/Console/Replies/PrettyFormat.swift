@@ -56,6 +56,7 @@ struct PrettyFormat {
         let error = error.lowercased()
         if error.hasPrefix("err unknown command") {
             if ColonCommand.names.contains(name.lowercased()) { return "did you mean :\(name.lowercased())?" }
+            if let absence = CommandHelp.absence(of: name) { return absence }
             return near(name, catalog.names.filter { $0 != name }).map { "did you mean \($0)?" }
         }
         if error.hasPrefix("err unknown subcommand"), words.count > 1 {

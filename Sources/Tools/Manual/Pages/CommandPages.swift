@@ -86,6 +86,8 @@ enum CommandPages {
             }
             text += ".El\n"
         }
+        text += ".Sh ERROR REPLIES\n.Bl -tag -width Ds\n"
+        text += ErrorCodes.all.map { ".It Li \($0.key)\n\(Mdoc.text($0.value))\n" }.joined() + ".El\n"
         return text + ".Sh SEE ALSO\n.Xr a2 1 ,\n.Xr redis-cli 1 ,\n.Xr a2-replication 7 ,\n.Xr a2-serve 8\n"
     }
 

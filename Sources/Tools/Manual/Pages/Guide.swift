@@ -64,6 +64,17 @@ public struct Guide: Sendable {
         return text + "\n"
     }
 
+    /// The prose, for a search.
+    var paragraphs: [String] {
+        MarkdownBlock.parse(body).compactMap { block in
+            switch block {
+            case .paragraph(let words), .item(_, _, let words), .continuation(let words):
+                words.hasPrefix("See also: ") ? nil : MarkdownBlock.inline(words)
+            case .heading, .subheading, .session, .example: nil
+            }
+        }
+    }
+
     /// Renders a block for the terminal. Only sessions are indented by four spaces, because the test that runs them
     /// finds them by that indentation.
     private static func help(for block: MarkdownBlock) -> String {
