@@ -33,6 +33,9 @@ private func run(_ words: [String]) -> Int32 {
         case "migrate": return MigrateMain.run(arguments)
         case "plan": return PlanMain.run(arguments)
         case "cluster": return ClusterMain.run(arguments)
+        case "stop": return ServiceMain.stop(arguments)
+        case "restart": return ServiceMain.restart(arguments)
+        case "logs": return ServiceMain.printLog(arguments)
         case "certificates": return CertificatesMain.run(arguments)
         case "generate": return try generate(arguments)
         case "console": return ConsoleMain.run(arguments)
@@ -54,7 +57,7 @@ private func run(_ words: [String]) -> Int32 {
 }
 
 private func fail(_ message: String, _ status: Int32) -> Int32 {
-    Terminal.printError("a2: \(message)\n")
+    Tool.printError(message)
     return status
 }
 

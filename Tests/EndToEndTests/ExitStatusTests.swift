@@ -78,6 +78,13 @@ extension EndToEnd {
             2 help nonsense
             0 help bench converge
             2 help bench nonsense
+            0 help CROSSKEYSPACE
+            0 help --maxmemory
+            0 help rate limit
+            2 stop extra
+            2 stop --config FILES/none
+            6 restart --config FILES/wrong.toml
+            2 logs --lines many
             2 help nonsense converge
             0 version
             1 certificates client u --dir FILES/tls
@@ -233,7 +240,10 @@ extension EndToEnd {
             0 snapshot status FILES/data
             5 snapshot status FILES/empty
             2 snapshot verify FILES/empty
-            2 inspect snapshot FILES/empty
+            5 inspect snapshot FILES/empty
+            0 inspect FILES/good.a2s
+            0 inspect FILES/data --verbose
+            2 inspect FILES/none
             0 snapshot restore FILES/good.a2s --data-dir FILES/copy
             2 snapshot restore FILES/good.a2s
             1 snapshot restore FILES/good.a2s --data-dir FILES/data

@@ -20,7 +20,7 @@ extension EndToEnd {
             "The tools hold up where the guides do not go",
             arguments: [
                 "tokens", "expulsion", "named_connections", "lost_volume", "strong_voters", "pending_after_restart",
-                "leaving", "metrics_port", "plain_ports", "bound_address", "readme", "demo",
+                "leaving", "managed_node", "metrics_port", "plain_ports", "bound_address", "readme", "demo",
                 "demo_advice", "demo_killed",
             ])
         func steps(name: String) throws { try runSteps(name, of: "toolkit.py") }

@@ -1,6 +1,7 @@
 /// An owned file descriptor, closed when it is destroyed.
 import A2Base
 import A2CLinux
+import Glibc
 
 public struct Descriptor: ~Copyable {
     /// For system calls. Only the owner closes it.
@@ -62,6 +63,12 @@ public enum Files {
             if count == 0 { return contents.array }
             contents.commit(count)
         }
+    }
+
+    /// Whether the file exists, and belongs to another user than that of this process.
+    public static func isOfOtherUser(_ path: String) -> Bool {
+        var status = stat()
+        return stat(path, &status) == 0 && status.st_uid != geteuid()
     }
 
     /// The permission bits of a file; nil if stat fails.

@@ -33,6 +33,11 @@ public struct Signals: ~Copyable {
     /// Transfers the descriptor to a caller that keeps it until exit.
     public consuming func takeDescriptor() -> Int32 { source.release() }
 
+    /// Sends a signal to another process.
+    public static func send(_ signal: Signal, to process: Int32) throws(SystemError) {
+        try check(kill(process, signal.rawValue) == 0 ? 0 : -errno, "signal process \(process)")
+    }
+
     /// Sends a signal to this process.
     public static func raise(_ number: Int32) { kill(getpid(), number) }
 }

@@ -6,7 +6,7 @@ import A2Options
 
 extension Subcommand {
     public static let all: [Subcommand] = [
-        demo, serve, status, top, console, undo, cluster, bench, backup, snapshot, migrate, plan,
+        demo, serve, status, top, console, undo, cluster, stop, restart, logs, bench, backup, snapshot, migrate, plan,
         inspect, report,
         certificates, generate,
         Subcommand(

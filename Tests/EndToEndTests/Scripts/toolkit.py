@@ -90,6 +90,36 @@ def named_connections():
     laptop("a2 bench run -t ping -n 10 -c 1")
 
 
+def managed_node():
+    """a2 stop, restart and logs, for a node of cluster init and for one that systemd runs."""
+    (eu,) = cluster("eu")
+    eu("a2 console SET kept 1")
+    (first,) = eu.processes()
+    assert "Node eu is ready" in eu("a2 restart") and eu.processes() not in ([], [first]) and eu("a2 console GET kept --json") == '"1"'
+    assert eu("a2 logs").count(" serving ") == 2 and eu("a2 logs -n 1") == eu(f"tail -n 1 {eu.state}/a2.log")
+    assert "eu" in eu("a2 inspect key kept") and "default" not in eu("a2 inspect key kept; a2 inspect doctor; true")
+    assert "log/" in eu(f"a2 inspect {eu.state}/a2-data") and "1 keys" in eu(f"a2 snapshot save --data-dir {eu.state}/a2-data -o live.a2s")
+    assert re.search(r"RDB.*\nkeys +1\n +strings +1", eu("a2 snapshot export-rdb live.a2s -o dump.rdb && a2 inspect dump.rdb"))
+    assert "--into default --as-new-writes" in eu("a2 snapshot restore live.a2s", status=2)
+
+    # A mistake in the file must not cost the running node.
+    running = eu.processes()
+    eu(f"cp {eu.files}/a2.toml good.toml && sed -i 's,^password-file = \"/,&missing/,' {eu.files}/a2.toml")
+    assert "nothing was changed" in eu("a2 restart", status=6) and eu.processes() == running
+    eu(f"cp good.toml {eu.files}/a2.toml")
+
+    for program in "systemctl", "journalctl":
+        with open(f"{eu.root}/bin/{program}", "w") as script:
+            script.write(f'#!/bin/sh\n[ "$1" = show ] && echo MainPID={running[0]} || echo {program} "$@"\n')
+        os.chmod(script.name, 0o755)
+    assert "systemctl stop a2.service" in eu("a2 stop") and "systemctl restart a2.service" in eu("a2 restart")
+    assert eu("a2 logs -f -n 7") == "journalctl --unit a2.service --no-pager --lines 7 --follow" and eu.processes() == running
+    eu("rm bin/systemctl")
+
+    assert "has stopped" in eu("a2 stop") and not eu.processes() and "was not running" in eu("a2 stop")
+    assert "serving" in eu("a2 logs") and "is ready" in eu("a2 restart") and eu("a2 console GET kept") == "1"
+
+
 def metrics_port():
     eu = machine("eu")
     del eu.environment["A2_HTTP"]

@@ -9,7 +9,6 @@ import A2ToolSupport
 
 struct NodeSetup {
     let configurationPath: String
-    let logPath: String
     private(set) var settings: Settings
     /// The seed of this node's `KeyPair`.
     private let keySeed = Entropy.bytes(32)
@@ -20,15 +19,15 @@ struct NodeSetup {
     private static let ownedOptions: [Option] = [
         .requirepass, .peerSecretFile, .peerKeyFile, .tlsCertFile, .tlsKeyFile,
     ]
+    static let logName = "a2.log"
     private static let metricsPortDefault = 9121
     private static let source = OptionSource.flag("a2 cluster")
 
     /// Checks everything that can be checked without the cluster, so that a mistake does not use up a token.
     init(_ tool: Tool, mayHaveData: Bool) throws {
         let environment = Environment.all
-        (configurationPath, stateDirectory) = try Self.places(tool.arguments, environment)
+        (configurationPath, stateDirectory) = try Self.places(configuration: tool.arguments.configurationPath)
         directory = Files.directory(of: configurationPath)
-        logPath = stateDirectory + "/a2.log"
         if let flag = tool.arguments.options.first(where: { $0.option.map(Self.ownedOptions.contains) == true }) {
             throw tool.arguments.usage("\(flag.spelling): this command creates the secrets and certificates itself")
         }
@@ -78,9 +77,9 @@ struct NodeSetup {
 
     /// The path of the configuration file, which is where `a2 serve` looks for it, and the directory for the data and
     /// the log.
-    private static func places(_ arguments: ParsedArguments, _ environment: [String: String]) throws -> (String, String)
-    {
-        let (paths, isNamed) = ConfigurationFile.candidates(flag: arguments.configurationPath, environment: environment)
+    static func places(configuration flag: String?) throws -> (configurationPath: String, stateDirectory: String) {
+        let environment = Environment.all
+        let (paths, isNamed) = ConfigurationFile.candidates(flag: flag, environment: environment)
         if isNamed { return (absolute(paths[0]), Files.directory(of: absolute(paths[0]))) }
         let hasOwn = !(environment["XDG_CONFIG_HOME"] ?? "").isEmpty || Files.permissions(paths[0]) != nil
         if paths.count == 1 || ProcessFacts.isRoot && !hasOwn { return (paths[paths.count - 1], "/var/lib/a2") }
@@ -88,9 +87,14 @@ struct NodeSetup {
         return (absolute(paths[0]), absolute(data ?? (environment["HOME"] ?? ".") + "/.local/share") + "/a2")
     }
 
-    private static func absolute(_ path: String) -> String {
+    static func absolute(_ path: String) -> String {
         guard !path.hasPrefix("/"), let current = ProcessFacts.workingDirectory else { return path }
         return current + "/" + path
+    }
+
+    var node: BackgroundNode {
+        BackgroundNode(
+            configurationPath: configurationPath, settings: settings, outputPath: stateDirectory + "/" + Self.logName)
     }
 
     func path(_ name: String) -> String { directory + "/" + name }
@@ -107,7 +111,7 @@ struct NodeSetup {
         }
         guard let first = taken.first else { return }
         throw ToolFailure.refused(
-            "\(first) exists already. 'a2 serve' starts the node that it describes; --force replaces it, and "
+            "\(first) exists already. 'a2 restart' starts the node that it describes; --force replaces it, and "
                 + "--config DIR/a2.toml sets up a second node")
     }
 

@@ -101,7 +101,8 @@ enum SetupVerbs {
     // MARK: Starting
 
     private static func finish(_ setup: NodeSetup, _ tool: Tool, next: String) throws -> Int32 {
-        let process = tool.has("no-start") ? nil : try start(setup, tool)
+        let process =
+            tool.has("no-start") ? nil : try setup.node.start(environment: BackgroundNode.plainEnvironment, tool)
         if process != nil, tool.verb == "init" {
             let mark = FoundingMark.path(besideConfiguration: setup.configurationPath)
             try Files.replace(mark, with: Array(FoundingMark.text.utf8))
@@ -120,8 +121,7 @@ enum SetupVerbs {
                 ("peers", settings.text(.advertise)), ("configuration", setup.configurationPath),
                 ("data", settings.flag(.ephemeral) ? "in memory only" : settings.text(.dataDir)),
             ]
-            + (process == nil
-                ? [] : [("log", settings.text(.logFile).isEmpty ? setup.logPath : settings.text(.logFile))])
+            + (process == nil ? [] : [("log", setup.node.logPath)])
         if tool.isJSON {
             tool.printJSON { json in
                 json.field("name", settings.text(.name))
@@ -133,39 +133,8 @@ enum SetupVerbs {
         let state = process.map { "is ready, and runs in the background as process \($0)" } ?? "is set up"
         tool.print("Node \(settings.text(.name)) \(state).")
         tool.print(facts.map { ("  " + $0, $1) })
+        if process != nil { tool.print("To manage it: a2 logs, a2 restart, a2 stop") }
         tool.print(process == nil ? "To start it: a2 serve --config \(setup.configurationPath)" : next)
         return ExitStatus.success
-    }
-
-    /// Starts the node in the background, waits until it is ready, and returns its process id. There is no time limit,
-    /// because a joiner copies all data first.
-    private static func start(_ setup: NodeSetup, _ tool: Tool) throws -> Int32 {
-        let log = try Files.open(setup.logPath, for: .append, permissions: 0o640)
-        // The variables are in the file by now, and the node must behave the same at its next start.
-        let environment = Environment.all.filter { !$0.key.hasPrefix("A2_") }
-        let node = try Subprocess(
-            ProcessFacts.executablePath, ["serve", "--config", setup.configurationPath], environment: environment,
-            output: log.number, lifetime: .independent)
-        let endpoint = try setup.localEndpoint()
-        var nextNoteMilliseconds = SystemClock.monotonicMilliseconds + 10_000
-        var connection: Connection?
-        while node.exitStatus == nil {
-            var obstacle = ""
-            do {
-                if connection?.isOpen != true { connection = try Connection(endpoint) }
-                guard let error = try connection?.call("A2.READY").errorText else { return node.id }
-                obstacle = error
-            } catch { obstacle = error.description }
-            if SystemClock.monotonicMilliseconds >= nextNoteMilliseconds {
-                nextNoteMilliseconds += 10_000
-                tool.note("waiting for process \(node.id), which continues after Ctrl-C: \(obstacle)")
-            }
-            MachineFacts.pause(milliseconds: 50)
-        }
-        let lines = (try? Files.read(setup.logPath))?.split(separator: 0x0A).suffix(3) ?? []
-        throw ToolFailure(
-            node.wait() == 0 ? ExitStatus.negative : node.wait(),
-            "the node has stopped. Correct \(setup.configurationPath), then run 'a2 serve'. Its log ends with:\n"
-                + lines.map { String(decoding: $0, as: UTF8.self) }.joined(separator: "\n"))
     }
 }

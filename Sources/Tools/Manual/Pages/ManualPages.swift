@@ -13,7 +13,7 @@ public enum ManualPages {
 
     private static let tools = [
         Subcommand.demo, .status, .console, .top, .undo, .bench, .backup, .snapshot, .migrate, .plan, .inspect, .report,
-        .cluster, .certificates,
+        .cluster, .stop, .restart, .logs, .certificates,
         .generate,
     ]
 
