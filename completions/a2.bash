@@ -17,7 +17,7 @@ _a2() {
         return
     fi
     if [[ $COMP_CWORD -eq 1 ]]; then
-        words="demo serve status top console undo cluster bench backup snapshot migrate plan inspect report certificates generate completions version help --help --version"
+        words="demo serve status top console undo cluster stop restart logs bench backup snapshot migrate plan inspect report certificates generate completions version help --help --version"
         mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
         return
     fi
@@ -338,6 +338,25 @@ _a2() {
     "cluster ")
         words="init status add join replace remove config rotate upgrade help -h --help"
         ;;
+    "stop "*)
+        case $previous in
+        --config) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--config -h --help"
+        ;;
+    "restart "*)
+        case $previous in
+        --config) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="--config -h --help"
+        ;;
+    "logs "*)
+        case $previous in
+        -n | --lines) return ;;
+        --config) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
+        esac
+        [[ -n $words ]] || words="-n --lines -f --follow --config -h --help"
+        ;;
     "bench run" | "bench "-*)
         index=2
         [[ ${COMP_WORDS[2]} == run ]] && index=3
@@ -549,7 +568,7 @@ _a2() {
         ;;
     "snapshot status")
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
-        [[ -n $words ]] || words="--json -q --quiet -h --help"
+        [[ -n $words ]] || words="-v --verbose --json -q --quiet -h --help"
         ;;
     "snapshot verify")
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
@@ -653,11 +672,11 @@ _a2() {
         case $previous in
         --data-dir) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -d -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--data-dir --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--data-dir -v --verbose --json -q --quiet -h --help"
         ;;
-    "inspect snapshot")
+    "inspect snapshot" | "inspect "-*)
         if [[ -z $words && $current != -* ]]; then compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return; fi
-        [[ -n $words ]] || words="--keys --json -q --quiet -h --help"
+        [[ -n $words ]] || words="--keys -v --verbose --json -q --quiet -h --help"
         ;;
     "inspect key")
         case $previous in
@@ -671,7 +690,7 @@ _a2() {
         --cert) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         --cert-key) compopt -o filenames 2>/dev/null; mapfile -t COMPREPLY < <(compgen -f -- "$current"); return ;;
         esac
-        [[ -n $words ]] || words="--data-dir --db --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
+        [[ -n $words ]] || words="--data-dir --db -v --verbose --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect history")
         case $previous in
@@ -754,7 +773,7 @@ _a2() {
         [[ -n $words ]] || words="$(a2 completions nodes 2>/dev/null) --data-dir --node -h --host -p --port -s --socket -u --uri --user -a --password --askpass --password-file --tls --sni --cacert --cacertdir --cert --cert-key --insecure --json -q --quiet --help"
         ;;
     "inspect ")
-        words="log segments snapshot key history digest versions peers node doctor help --json -q --quiet -h --help"
+        words="log segments snapshot key history digest versions peers node doctor help --keys -v --verbose --json -q --quiet -h --help"
         ;;
     "report "*)
         case $previous in
@@ -827,7 +846,7 @@ _a2() {
         words="authority server client"
         ;;
     "help "*)
-        [[ -n $words ]] || words="a2-undo audit-failing backup backup-behind backup-check backup-fork backup-gap backup-held backup-incomplete bench big-key cache-thrashing caches-and-sessions catching-up certificate-expired certificate-expiring certificates change-not-applied changes client client-buffers-large client-stuck clients-dropped clients-waiting clock-ahead clock-behind cluster commands-failing completions conflicts conflicts-unchecked connections connections-low connections-refused console consumers-stopped copies-missing cpu-starved crashes data-flushed deletion-wins-inactive deletions-forgotten demo directory-lost disk-full disk-low disk-slow durability evicting-early failover files-damaged first-cluster following-redis generate glossary grpc guarantees handshakes-failing health-unknown help history-forked hot-key index-too-large inspect install isolated keys-disputed keys-diverged keyspace-damaged keyspace-loading keyspace-skipped kubernetes latency-high limits link-down link-flapping link-tunnelled logins-failing loop-stalled member-joining memory-full memory-low merge-stalled migrate monitor-running monitoring move-cancelled move-unfinished moves-without-memory moving-from-redis network-of-node next-start-fails no-quorum node-cloned node-crashed node-refused node-stalled node-unreachable not-ready open-files-exhausted other-cluster overloaded partition partitions-moving partitions-unavailable peer-port-closed placement-uneven plan quotas-denied replace replication replication-lag report restore-incomplete running-out script-slow search secrets-not-rotated security serve settings-differ snapshot snapshot-failed source-lost spread stability stability-stalled status strong tier tier-blocking tier-low tier-unsettled top two-machines undo upgrade version voter-down votes-pending write-undecodable writes-refused writes-uncertain -h --help"
+        [[ -n $words ]] || words="a2-undo audit-failing backup backup-fork backup-held backup-incomplete bench big-key cache-thrashing caches-and-sessions catching-up certificate-expiring certificates change-not-applied changes client client-stuck clients-waiting clock-ahead clock-behind cluster commands-failing commands-slow completions conflicts connections connections-refused console consumers-stopped copies-missing cpu-starved crashes data-flushed demo directory-lost disk-full disk-slow durability failover files-damaged first-cluster following-redis generate glossary grpc guarantees health-unknown help history-forked hot-key inspect install isolated keys-diverged keys-unavailable keyspace-skipped kubernetes limits link-down link-tunnelled logins-failing logs member-awaited memory-full migrate monitor-running monitoring move-unfinished moving-from-redis network-of-node next-start-fails node-cloned node-crashed node-refused node-stalled node-unreachable not-ready open-files-exhausted overloaded partition partitions-moving peer-port-closed placement-uneven plan quotas quotas-denied replace replication replication-lag report restart restore-incomplete running-out search secrets-not-rotated security serve settings-differ snapshot snapshot-failed source-lost spread stability status stop strong tier top two-machines undo upgrade version write-undecodable writes-refused -h --help"
         ;;
     esac
     mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
