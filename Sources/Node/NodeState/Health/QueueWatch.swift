@@ -166,8 +166,9 @@ public final class QueueWatch: Sendable {
     public func stopped(nowMilliseconds now: Int64) -> [StoppedQueue] {
         let found = queues.withLock { queues in
             queues.removeAll { queue in
-                now - queue.lookedMilliseconds > Self.unseenMillisecondsMax
-                    || now - queue.namedMilliseconds > (queue.namedCount > 1 ? 86_400_000 : 600_000)
+                let usedMilliseconds = queue.backlogs.reduce(queue.namedMilliseconds) { max($0, $1.grownMilliseconds) }
+                return now - queue.lookedMilliseconds > Self.unseenMillisecondsMax
+                    || now - usedMilliseconds > (queue.namedCount > 1 ? 86_400_000 : 600_000)
             }
             ownerBits.store(queues.reduce(0) { $0 | $1.ownerBit }, ordering: .relaxed)
             return queues.flatMap { queue in
