@@ -14,8 +14,7 @@ let resourceRules: [FindingRule] = [
     FindingRule(
         code: .notReady, severity: .warning,
         meaning:
-            "The node is loading its data, joining its cluster or catching up; or it lags, loses packets or has a clock "
-            + "that is over a minute behind.",
+            "The node is loading its data, joining its cluster or catching up; or it lags, or loses packets.",
         nextStep: "wait, and see the progress: a2 console :events"
     ) { facts in
         // Use a text of our own, because the LOADING error that clients get mentions Redis.
