@@ -130,7 +130,7 @@ import Testing
         #expect(throws: ToolFailure.self) { try options([("tests", "set"), ("mix", "get=1")]) }
         #expect(throws: ToolFailure.self) { try options([("tests", "set")], operands: ["PING"]) }
         #expect(throws: ToolFailure.self) { try options([("rate", "10"), ("keepalive", "0")]) }
-        #expect(throws: ToolFailure.self) { try options([("node", "a:1")], verb: .converge) }
+        #expect(throws: Never.self) { try options([("node", "a:1")], verb: .converge) }
         #expect(throws: ToolFailure.self) { try options([], verb: .compare, operands: ["a"]) }
         #expect(throws: ToolFailure.self) { try options([], verb: .replay) }
     }
