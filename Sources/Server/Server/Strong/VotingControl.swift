@@ -145,6 +145,12 @@ final class VotingControl: Sendable {
             for message in diskMailbox.takeAll() {
                 if case .requests(let more) = message { requests += more } else { isEnding = true }
             }
+            // Backups may have been scheduled since the last maintenance, and then need the folder of a removed keyspace.
+            if host.directory != nil,
+                requests.contains(where: { if case .remove = $0.operation { true } else { false } })
+            {
+                try store.releaseRetired(shipped: host.takeShippedKeyspaces(), isCrowded: false)
+            }
             let replies = try store.perform(requests, unixMilliseconds: SystemClock.clusterMilliseconds) { [mailbox] in
                 mailbox.post(.disk($0))
             }
