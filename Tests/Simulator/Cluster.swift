@@ -386,7 +386,7 @@ public final class Cluster {
         if wasShut, node.core.node.writeGate == nil { checkPast(index, node) }
         drain(index)
         pump(index)
-        planTurn(index, in: max(wanted - moment.monotonicMilliseconds, 1) + Int64(random.below(3)))
+        planTurn(index, in: max(wanted - moment.monotonic, 1) + Int64(random.below(3)))
         if isSpread { notePhases(index, node) }
     }
 

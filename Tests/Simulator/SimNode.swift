@@ -66,7 +66,7 @@ public final class SimNode {
     /// If set, every COPY, RENAME and STORE runs in parts, and this closure is called before the last step of each.
     public var afterParts: ((inout Executor<PlainLending>) -> Void)?
     /// The time that the node's monotonic clock shows to a command.
-    public var steadyMilliseconds: Int64 = 0
+    public var monotonicTime: MonotonicTime = .zero
     public private(set) var sent: [SentFrame] = []
     /// For each partition, the stamps of all frames sent.
     public private(set) var stamps: [Int: Set<Stamp>] = [:]
@@ -127,8 +127,8 @@ public final class SimNode {
         }
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
         var process = ProcessInterface()
-        process.steadyMilliseconds = { reader.node?.steadyMilliseconds ?? 0 }
-        process.rawMilliseconds = process.steadyMilliseconds
+        process.monotonicTime = { reader.node?.monotonicTime ?? .zero }
+        process.rawMilliseconds = { reader.node?.monotonicTime.milliseconds ?? 0 }
         node = Node(
             replica: replica, commands: .shared, databaseCount: Self.databases, partitions: partitions,
             backlog: Backlog(capacity: backlogBytes, memory: backlogMemory, start: start, log: log),

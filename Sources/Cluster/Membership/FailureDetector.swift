@@ -67,7 +67,7 @@ public struct FailureDetector: Sendable {
     private var peers: [PeerHearing] = []
     private var probes: [OutstandingProbe] = []
     private var lastSequence: UInt64 = 0
-    private var lastTickMilliseconds: Int64?
+    private var lastTick: MonotonicTime?
     private var hasRefuted = false
     private var disk = DiskProgress()
     private var lossProbation = Probation()
@@ -79,7 +79,7 @@ public struct FailureDetector: Sendable {
         var sequence: UInt64
         var helper: Replica
         var about: Replica
-        var sentAtMilliseconds: Int64
+        var sentAt: MonotonicTime
     }
 
     public init(own: Replica, timing: DetectorTiming = DetectorTiming(), random: SeededRandom, incarnation: UInt64 = 1)
@@ -105,7 +105,7 @@ public struct FailureDetector: Sendable {
         peers.removeAll { !replicas.contains($0.replica) }
         probes.removeAll { !replicas.contains($0.about) || !replicas.contains($0.helper) }
         peers += Set(replicas).filter { $0 != own && index(of: $0) == nil }.map {
-            PeerHearing($0, now.monotonicMilliseconds)
+            PeerHearing($0, now.monotonic)
         }
         peers.sort { $0.replica < $1.replica }
     }
@@ -119,7 +119,7 @@ public struct FailureDetector: Sendable {
     /// Call for any message from the peer. `incarnation` is set if it was a heartbeat.
     public mutating func heard(from replica: Replica, incarnation: UInt64? = nil, _ now: Moment) {
         guard let index = index(of: replica) else { return }
-        peers[index].heard(incarnation: incarnation, now.monotonicMilliseconds)
+        peers[index].heard(incarnation: incarnation, now.monotonic)
     }
 
     /// Call when a heartbeat is due to all peers, whether or not they have links.
@@ -137,7 +137,7 @@ public struct FailureDetector: Sendable {
     public mutating func noteLog(stepCount: UInt64) { disk.stepCount = stepCount }
 
     /// This node's links lose packets, while those between its neighbours do not.
-    public mutating func noteOwnLoss(_ now: Moment) { lossProbation.extend(now.monotonicMilliseconds) }
+    public mutating func noteOwnLoss(_ now: Moment) { lossProbation.extend(now.monotonic) }
 
     public mutating func measured(roundTripMilliseconds: Int64, with replica: Replica) {
         guard let index = index(of: replica) else { return }
@@ -147,28 +147,28 @@ public struct FailureDetector: Sendable {
     /// Merges a report on another replica from a heartbeat of `author`.
     public mutating func learn(_ report: PeerReport, from author: Replica, _ now: Moment) {
         let underWay = index(of: author).map { peers[$0].roundTrip.milliseconds / 2 } ?? 0
-        learn(report, from: author, saidAtMilliseconds: now.monotonicMilliseconds - underWay, now)
+        learn(report, from: author, saidAt: now.monotonic - underWay, now)
     }
 
     /// Merges the reply to a probe. Unsolicited and duplicate replies are ignored, unless they are about their sender.
     public mutating func learn(sequence: UInt64, _ report: PeerReport, from helper: Replica, _ now: Moment) {
         if report.replica == helper, let index = index(of: helper) {
-            return peers[index].learn(own: report.health, now.monotonicMilliseconds)
+            return peers[index].learn(own: report.health, now.monotonic)
         }
         let asked = probes.firstIndex { probe in
             probe.sequence == sequence && probe.helper == helper && probe.about == report.replica
         }
         guard let asked else { return }
         // The report is at least as recent as the probe, however long the reply took.
-        learn(report, from: helper, saidAtMilliseconds: probes.remove(at: asked).sentAtMilliseconds, now)
+        learn(report, from: helper, saidAt: probes.remove(at: asked).sentAt, now)
     }
 
     private mutating func learn(
-        _ report: PeerReport, from author: Replica, saidAtMilliseconds: Int64, _ now: Moment
+        _ report: PeerReport, from author: Replica, saidAt: MonotonicTime, _ now: Moment
     ) {
         if report.replica == own { return refute(report) }
         guard author != report.replica, let index = index(of: report.replica) else { return }
-        peers[index].learn(report, saidAtMilliseconds: saidAtMilliseconds, now.monotonicMilliseconds, timing)
+        peers[index].learn(report, saidAt: saidAt, now.monotonic, timing)
     }
 
     private mutating func refute(_ report: PeerReport) {
@@ -187,14 +187,14 @@ public struct FailureDetector: Sendable {
     // MARK: Outgoing reports
 
     /// The reports for a heartbeat, ascending by replica. It is enough to send them twice a second.
-    public func reports(_ now: Moment) -> [PeerReport] { peers.map { $0.report(now.monotonicMilliseconds) } }
+    public func reports(_ now: Moment) -> [PeerReport] { peers.map { $0.report(now.monotonic) } }
 
     /// The reply to a probe; nil for an unknown replica.
     public func report(on replica: Replica, _ now: Moment) -> PeerReport? {
         if replica == own {
             return PeerReport(own, incarnation: incarnation, health: .alive, heardMilliseconds: 0)
         }
-        return index(of: replica).map { peers[$0].report(now.monotonicMilliseconds) }
+        return index(of: replica).map { peers[$0].report(now.monotonic) }
     }
 
     public func condition(of replica: Replica) -> PeerCondition? { index(of: replica).map { peers[$0].condition } }
@@ -205,7 +205,7 @@ public struct FailureDetector: Sendable {
     /// Whether the peer counts as stalled and is still making no progress. False for a peer that works again, but whose
     /// probation has not ended.
     public func isStuck(_ replica: Replica, _ now: Moment) -> Bool {
-        index(of: replica).map { peers[$0].condition == .stalled && peers[$0].isStuck(now.monotonicMilliseconds) }
+        index(of: replica).map { peers[$0].condition == .stalled && peers[$0].isStuck(now.monotonic) }
             ?? false
     }
 
@@ -213,23 +213,23 @@ public struct FailureDetector: Sendable {
 
     /// The time since the last message from the peer itself; nil if there was none.
     public func silentMilliseconds(of replica: Replica, _ now: Moment) -> Int64? {
-        guard let index = index(of: replica), let heardAt = peers[index].heardAtMilliseconds else { return nil }
-        return max(now.monotonicMilliseconds - heardAt, 0)
+        guard let index = index(of: replica), let heardAt = peers[index].heardAt else { return nil }
+        return max(now.monotonic - heardAt, 0)
     }
 
     // MARK: Timers
 
     /// Judges every peer, and returns the probes to send and the changes of condition. Call at least twice a second.
     public mutating func tick(_ now: Moment) -> [DetectorEvent] {
-        let present = now.monotonicMilliseconds
-        let gap = present - (exchange(&lastTickMilliseconds, with: present) ?? present)
+        let present = now.monotonic
+        let gap = present - (exchange(&lastTick, with: present) ?? present)
         excuseOwnPause(gap, present)
         // Cap the elapsed time, because a thread that runs late has not yet read the peers' answers.
         judgeProgress(elapsedMilliseconds: min(gap, timing.probeMilliseconds / 4), present)
         var events: [DetectorEvent] = []
         if hasRefuted { events.append(.refuted(incarnation: incarnation)) }
         hasRefuted = false
-        probes.removeAll { present - $0.sentAtMilliseconds > timing.suspectMilliseconds }
+        probes.removeAll { present - $0.sentAt > timing.suspectMilliseconds }
         for index in peers.indices {
             if peers[index].isProbeDue(present, timing) { askHelpers(index, present, &events) }
             peers[index].judge(present, timing)
@@ -243,7 +243,7 @@ public struct FailureDetector: Sendable {
     /// Decides which nodes are stalled. Peers that do not answer count as stalled only if they do not outnumber the
     /// working nodes, because this node may be at fault, or all nodes may be overloaded. A peer's own report of a stall
     /// counts whenever any node works.
-    private mutating func judgeProgress(elapsedMilliseconds: Int64, _ present: Int64) {
+    private mutating func judgeProgress(elapsedMilliseconds: Int64, _ present: MonotonicTime) {
         disk.idleMilliseconds += elapsedMilliseconds
         let heard = peers.indices.filter { peers[$0].isHeard(present, timing) && peers[$0].condition != .stopped }
         for index in heard { peers[index].progress.noteHeard(milliseconds: elapsedMilliseconds) }
@@ -264,7 +264,7 @@ public struct FailureDetector: Sendable {
     }
 
     /// A pause of this process does not count as silence of its peers.
-    private mutating func excuseOwnPause(_ gap: Int64, _ present: Int64) {
+    private mutating func excuseOwnPause(_ gap: Int64, _ present: MonotonicTime) {
         guard gap > 2 * timing.probeMilliseconds else { return }
         probe("the failure detector excuses its own pause")
         for index in peers.indices { peers[index].shift(by: gap, atMost: present) }
@@ -272,9 +272,9 @@ public struct FailureDetector: Sendable {
 
     /// Probes through up to three reachable peers, rotating through all of them, so that any one that hears the peer is
     /// eventually found.
-    private mutating func askHelpers(_ index: Int, _ present: Int64, _ events: inout [DetectorEvent]) {
+    private mutating func askHelpers(_ index: Int, _ present: MonotonicTime, _ events: inout [DetectorEvent]) {
         let about = peers[index].replica
-        peers[index].probeAtMilliseconds = present + timing.probeMilliseconds
+        peers[index].probeAt = present + timing.probeMilliseconds
         let helpers = peers.filter { $0.replica != about && $0.isHeard(present, timing) }.map(\.replica)
         guard !helpers.isEmpty else { return }
         let first = peers[index].helperTurn ?? random.below(helpers.count)
@@ -284,7 +284,7 @@ public struct FailureDetector: Sendable {
             let helper = helpers[(first + turn) % helpers.count]
             probes.append(
                 OutstandingProbe(
-                    sequence: lastSequence, helper: helper, about: about, sentAtMilliseconds: present))
+                    sequence: lastSequence, helper: helper, about: about, sentAt: present))
             events.append(.probe(helper: helper, sequence: lastSequence, about: about))
         }
         peers[index].helperTurn = (first + count) % helpers.count

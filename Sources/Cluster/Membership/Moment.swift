@@ -30,6 +30,5 @@ public struct Moment: Equatable, Sendable {
     public var unix: UnixTime { max(machine, cluster) }
 
     public var unixMilliseconds: Int64 { unix.milliseconds }
-    public var monotonicMilliseconds: Int64 { monotonic.milliseconds }
     public var rawMilliseconds: Int64 { raw.milliseconds }
 }

@@ -20,7 +20,7 @@ public struct PacketLoss: Sendable {
     /// The last reading, and the one at which the present sample began.
     private var readings: (last: Counters, start: Counters)?
     /// The monotonic times of the recent samples with loss.
-    private var lossMilliseconds: [Int64] = []
+    private var lossTimes: [MonotonicTime] = []
 
     public static let readingMilliseconds: Int64 = 200
     /// The number of samples with loss from which a peer counts as lossy. An interruption of the network causes one
@@ -41,11 +41,11 @@ public struct PacketLoss: Sendable {
         readings = (counters, resent == 0 || hasRecovered ? counters : start)
         guard hasRecovered, resent * 100 >= UInt64(counters.sentSegments &- start.sentSegments) * Self.resentPercentMin
         else { return }
-        lossMilliseconds.removeAll { $0 <= now.monotonicMilliseconds - Self.windowMilliseconds }
-        lossMilliseconds.append(now.monotonicMilliseconds)
+        lossTimes.removeAll { $0 <= now.monotonic - Self.windowMilliseconds }
+        lossTimes.append(now.monotonic)
     }
 
     public func lossySampleCount(_ now: Moment) -> Int {
-        lossMilliseconds.count { $0 > now.monotonicMilliseconds - Self.windowMilliseconds }
+        lossTimes.count { $0 > now.monotonic - Self.windowMilliseconds }
     }
 }

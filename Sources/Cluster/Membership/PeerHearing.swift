@@ -32,40 +32,40 @@ struct PeerHearing: Sendable {
     /// The peer's highest detector incarnation that any node has reported.
     private(set) var incarnation: UInt64 = 0
     /// When the peer was last heard from directly.
-    private(set) var heardAtMilliseconds: Int64?
+    private(set) var heardAt: MonotonicTime?
     /// When it was last known to be up, directly or from a report; initially, when monitoring began.
-    private var evidenceAtMilliseconds: Int64
-    private var watchedAtMilliseconds: Int64
-    private var suspectedAtMilliseconds: Int64?
+    private var evidenceAt: MonotonicTime
+    private var watchedAt: MonotonicTime
+    private var suspectedAt: MonotonicTime?
     /// When the peer announced that it was stopping.
-    private var stoppedAtMilliseconds: Int64?
+    private var stoppedAt: MonotonicTime?
     private(set) var condition = PeerCondition.alive
     private var reported = PeerCondition.alive
-    var probeAtMilliseconds: Int64
+    var probeAt: MonotonicTime
     /// The next helper to probe through; chosen at random for each period of silence.
     var helperTurn: Int?
     var roundTrip = RoundTrip()
     var progress = PeerProgress()
 
-    init(_ replica: Replica, _ present: Int64) {
+    init(_ replica: Replica, _ present: MonotonicTime) {
         self.replica = replica
-        evidenceAtMilliseconds = present
-        watchedAtMilliseconds = present
-        probeAtMilliseconds = present
+        evidenceAt = present
+        watchedAt = present
+        probeAt = present
     }
 
-    private func silence(_ present: Int64) -> Int64 { present - (heardAtMilliseconds ?? watchedAtMilliseconds) }
+    private func silence(_ present: MonotonicTime) -> Int64 { present - (heardAt ?? watchedAt) }
 
-    func isHeard(_ present: Int64, _ timing: DetectorTiming) -> Bool {
-        heardAtMilliseconds != nil && silence(present) <= timing.probeMilliseconds
+    func isHeard(_ present: MonotonicTime, _ timing: DetectorTiming) -> Bool {
+        heardAt != nil && silence(present) <= timing.probeMilliseconds
     }
 
-    func isProbeDue(_ present: Int64, _ timing: DetectorTiming) -> Bool {
-        silence(present) > timing.probeMilliseconds && present >= probeAtMilliseconds
+    func isProbeDue(_ present: MonotonicTime, _ timing: DetectorTiming) -> Bool {
+        silence(present) > timing.probeMilliseconds && present >= probeAt
     }
 
-    func report(_ present: Int64) -> PeerReport {
-        let age = heardAtMilliseconds.map { UInt32(clamping: max(present - $0, 0)) }
+    func report(_ present: MonotonicTime) -> PeerReport {
+        let age = heardAt.map { UInt32(clamping: max(present - $0, 0)) }
         let health: PeerHealth =
             switch condition {
             case .alive, .stalled, .stopped, .unreachable: .alive
@@ -75,48 +75,49 @@ struct PeerHearing: Sendable {
         return PeerReport(replica, incarnation: incarnation, health: health, heardMilliseconds: age)
     }
 
-    mutating func heard(incarnation: UInt64?, _ present: Int64) {
+    mutating func heard(incarnation: UInt64?, _ present: MonotonicTime) {
         self.incarnation = max(self.incarnation, incarnation ?? 0)
-        heardAtMilliseconds = present
+        heardAt = present
         helperTurn = nil
         trust(present)
     }
 
     mutating func noteLinked() {
-        stoppedAtMilliseconds = nil
+        stoppedAt = nil
         progress.noteAnswer()
     }
 
-    mutating func learn(own health: PeerHealth, _ present: Int64) {
+    mutating func learn(own health: PeerHealth, _ present: MonotonicTime) {
         if health == .suspect { progress.noteReport(present) }
-        if health == .dead { stoppedAtMilliseconds = present }
+        if health == .dead { stoppedAt = present }
     }
 
-    func isStuck(_ present: Int64) -> Bool { progress.isStuck(present, roundTrip: roundTrip) }
+    func isStuck(_ present: MonotonicTime) -> Bool { progress.isStuck(present, roundTrip: roundTrip) }
 
-    private mutating func trust(_ evidenceAt: Int64) {
-        evidenceAtMilliseconds = max(evidenceAtMilliseconds, evidenceAt)
+    private mutating func trust(_ evidenceAt: MonotonicTime) {
+        self.evidenceAt = max(self.evidenceAt, evidenceAt)
     }
 
-    mutating func learn(_ report: PeerReport, saidAtMilliseconds: Int64, _ present: Int64, _ timing: DetectorTiming) {
+    mutating func learn(_ report: PeerReport, saidAt: MonotonicTime, _ present: MonotonicTime, _ timing: DetectorTiming)
+    {
         if report.incarnation > incarnation {
             incarnation = report.incarnation
             // The peer has been heard under a higher incarnation, which refutes any suspicion of a lower one.
-            if report.health == .alive, suspectedAtMilliseconds != nil { trust(saidAtMilliseconds) }
+            if report.health == .alive, self.suspectedAt != nil { trust(saidAt) }
         }
-        if let age = report.heardMilliseconds { trust(saidAtMilliseconds - Int64(age)) }
+        if let age = report.heardMilliseconds { trust(saidAt - Int64(age)) }
         // If another node has already declared the suspected incarnation dead, skip the local timeout.
-        if report.health == .dead, report.incarnation == incarnation, let suspectedAt = suspectedAtMilliseconds {
-            suspectedAtMilliseconds = min(suspectedAt, present - timing.deadMilliseconds - 1)
+        if report.health == .dead, report.incarnation == incarnation, let suspectedAt = self.suspectedAt {
+            self.suspectedAt = min(suspectedAt, present - timing.deadMilliseconds - 1)
         }
     }
 
-    mutating func judge(_ present: Int64, _ timing: DetectorTiming) {
-        guard present - evidenceAtMilliseconds > timing.suspectMilliseconds else {
-            suspectedAtMilliseconds = nil
+    mutating func judge(_ present: MonotonicTime, _ timing: DetectorTiming) {
+        guard present - evidenceAt > timing.suspectMilliseconds else {
+            self.suspectedAt = nil
             // The peer still counts as stopped if it was heard shortly after its announcement: its last messages may
             // follow that.
-            if let stoppedAt = stoppedAtMilliseconds, evidenceAtMilliseconds - stoppedAt <= timing.suspectMilliseconds {
+            if let stoppedAt = self.stoppedAt, evidenceAt - stoppedAt <= timing.suspectMilliseconds {
                 condition = .stopped
                 progress = PeerProgress()
             } else if silence(present) > timing.suspectMilliseconds {
@@ -127,8 +128,8 @@ struct PeerHearing: Sendable {
             return
         }
         progress = PeerProgress()
-        let suspectedAt = suspectedAtMilliseconds ?? present
-        suspectedAtMilliseconds = suspectedAt
+        let suspectedAt = self.suspectedAt ?? present
+        self.suspectedAt = suspectedAt
         condition = present - suspectedAt > timing.deadMilliseconds ? .dead : .suspect
     }
 
@@ -139,10 +140,10 @@ struct PeerHearing: Sendable {
         return reported
     }
 
-    mutating func shift(by milliseconds: Int64, atMost present: Int64) {
-        heardAtMilliseconds = heardAtMilliseconds.map { min($0 + milliseconds, present) }
-        evidenceAtMilliseconds = min(evidenceAtMilliseconds + milliseconds, present)
-        watchedAtMilliseconds = min(watchedAtMilliseconds + milliseconds, present)
-        suspectedAtMilliseconds = suspectedAtMilliseconds.map { min($0 + milliseconds, present) }
+    mutating func shift(by milliseconds: Int64, atMost present: MonotonicTime) {
+        heardAt = heardAt.map { min($0 + milliseconds, present) }
+        evidenceAt = min(evidenceAt + milliseconds, present)
+        watchedAt = min(watchedAt + milliseconds, present)
+        suspectedAt = suspectedAt.map { min($0 + milliseconds, present) }
     }
 }

@@ -20,7 +20,7 @@ public struct Seniority: Sendable {
     private enum Episode {
         case none
         /// The sides are equal. The node waits to see whether clients still reach it.
-        case undecided(sinceMilliseconds: Int64, clientBytes: UInt64)
+        case undecided(since: MonotonicTime, clientBytes: UInt64)
         case decided
     }
 
@@ -43,9 +43,9 @@ public struct Seniority: Sendable {
             episode = .decided
             startsAgain = true
         case (.equal, .none):
-            episode = .undecided(sinceMilliseconds: now.monotonicMilliseconds, clientBytes: clientBytes)
+            episode = .undecided(since: now.monotonic, clientBytes: clientBytes)
         case (.equal, .undecided(let since, let bytes)):
-            guard now.monotonicMilliseconds - since >= Self.decisionMilliseconds else { break }
+            guard now.monotonic - since >= Self.decisionMilliseconds else { break }
             episode = .decided
             startsAgain = startsAgain || bytes == clientBytes
         }

@@ -2,28 +2,29 @@
 ///
 /// A heartbeat follows all writes that its sender made before it. So the lag is known exactly when a heartbeat is
 /// applied, and grows with the time once the next one is overdue.
+import A2Base
 
 public struct StreamLag: Equatable, Sendable {
     /// This node has all writes that the peer made before this time.
-    public let coveredMilliseconds: Int64
+    public let coveredAt: MonotonicTime
     private let measuredMilliseconds: Int64
-    private let dueMilliseconds: Int64
+    private let due: MonotonicTime
 
     /// For a peer whose heartbeats have not arrived yet.
-    public init(coveredMilliseconds: Int64) {
-        self.coveredMilliseconds = coveredMilliseconds
+    public init(coveredAt: MonotonicTime) {
+        self.coveredAt = coveredAt
         measuredMilliseconds = 0
-        dueMilliseconds = .min
+        due = .distantPast
     }
 
-    /// A heartbeat that was made at `coveredMilliseconds` is applied now.
-    public init(coveredMilliseconds: Int64, intervalMilliseconds: Int64, _ now: Moment) {
-        self.coveredMilliseconds = coveredMilliseconds
-        measuredMilliseconds = max(now.monotonicMilliseconds - coveredMilliseconds, 0)
-        dueMilliseconds = now.monotonicMilliseconds + intervalMilliseconds * 3 / 2
+    /// A heartbeat that was made at `coveredAt` is applied now.
+    public init(coveredAt: MonotonicTime, intervalMilliseconds: Int64, _ now: Moment) {
+        self.coveredAt = coveredAt
+        measuredMilliseconds = max(now.monotonic - coveredAt, 0)
+        due = now.monotonic + intervalMilliseconds * 3 / 2
     }
 
-    public func milliseconds(at present: Int64) -> Int64 {
-        present <= dueMilliseconds ? measuredMilliseconds : max(present - coveredMilliseconds, 0)
+    public func milliseconds(at present: MonotonicTime) -> Int64 {
+        present <= due ? measuredMilliseconds : max(present - coveredAt, 0)
     }
 }

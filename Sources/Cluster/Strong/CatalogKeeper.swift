@@ -20,7 +20,7 @@ public final class CatalogKeeper {
     private final class Progress {
         enum Stage { case wished, pledged, open, dropped }
 
-        let sinceMilliseconds: Int64
+        let since: MonotonicTime
         /// The generation of the catalog's contents when the entry was first seen.
         let generation: UInt64
         var stage = Stage.wished
@@ -33,8 +33,8 @@ public final class CatalogKeeper {
         var hasWarned = false
         var isRecovering = false
 
-        init(sinceMilliseconds: Int64, generation: UInt64) {
-            self.sinceMilliseconds = sinceMilliseconds
+        init(since: MonotonicTime, generation: UInt64) {
+            self.since = since
             self.generation = generation
         }
     }
@@ -44,7 +44,7 @@ public final class CatalogKeeper {
     /// The node's log has to be synced.
     public var wantsSync = false
     /// When `step` is due although the catalog has not changed.
-    public private(set) var nextStepMilliseconds = Int64.max
+    public private(set) var nextStep = MonotonicTime.distantFuture
     public var conversions: ConversionKeeper
     private let node: Node
     private var creator: KeyspaceCreator
@@ -57,7 +57,7 @@ public final class CatalogKeeper {
     /// The keyspaces that the protocol has opened. `changes` wait for their keyspace to be among these, as happens
     /// right after a CREATE.
     private var routed: Set<KeyspaceID> = []
-    private var changes: [(id: KeyspaceID, input: ConsensusInput, untilMilliseconds: Int64)] = []
+    private var changes: [(id: KeyspaceID, input: ConsensusInput, until: MonotonicTime)] = []
 
     private static let pollMilliseconds: Int64 = 10
 
@@ -67,15 +67,15 @@ public final class CatalogKeeper {
         creator = KeyspaceCreator(node: node, random: random)
     }
 
-    public func isDue(now: Int64) -> Bool {
-        now >= nextStepMilliseconds || node.cluster.keyspaces.generation != seenGeneration
+    public func isDue(now: MonotonicTime) -> Bool {
+        now >= nextStep || node.cluster.keyspaces.generation != seenGeneration
     }
 
     /// Removes and returns the replies to finished requests. Call after each step.
     public func takeAnswers() -> [Answer] { exchange(&answers, with: []) }
 
-    public func submit(_ request: KeyspaceRequest, ticket: UInt64, now: Int64) {
-        nextStepMilliseconds = now
+    public func submit(_ request: KeyspaceRequest, ticket: UInt64, now: MonotonicTime) {
+        nextStep = now
         let catalog = node.cluster.keyspaces.contents.catalog
         if case .change(let id, let change) = request {
             return changes.append(
@@ -104,7 +104,7 @@ public final class CatalogKeeper {
         }
     }
 
-    public func handle(_ event: ConsensusEvent, now: Int64) {
+    public func handle(_ event: ConsensusEvent, now: MonotonicTime) {
         switch event {
         case .prepared(let id, let applicant): progress[id]?.applicant = applicant
         case .route(let id, _): routed.insert(id)
@@ -112,7 +112,7 @@ public final class CatalogKeeper {
         case .recovered(let id, let outcome): finishRecovery(as: id, outcome)
         default: return
         }
-        nextStepMilliseconds = now
+        nextStep = now
     }
 
     private func finishRecovery(as id: KeyspaceID, _ outcome: RecoveryOutcome) {
@@ -146,28 +146,28 @@ public final class CatalogKeeper {
     /// loops have adopted: none runs a command that it admitted under an earlier one. `mayWrite` says whether this loop
     /// may write now.
     public func step(
-        _ executor: inout Executor<some PartitionLocking>, adoptedGeneration: UInt64, mayWrite: Bool, now: Int64
+        _ executor: inout Executor<some PartitionLocking>, adoptedGeneration: UInt64, mayWrite: Bool, now: MonotonicTime
     ) {
         let mayWrite = mayWrite && node.shutGate == nil && !executor.reserved.contains(StoredUsers.partition)
         if mayWrite, !node.isLoading { writeEdits(&executor) }
         let contents = node.cluster.keyspaces.contents
         seenGeneration = contents.generation
-        nextStepMilliseconds = node.isLoading ? now + 100 : .max
+        nextStep = node.isLoading ? now + 100 : .distantFuture
         if node.isLoading { return }
         // Decide only when the result can be written at once, so that no decision rests on an outdated catalog. Skip
         // entries without a definition: a vote can arrive before its wish, and the loops stop CRDT commands only for
         // the wish.
         for entry in contents.catalog.entries where entry.isDropped || entry.definition != nil {
-            let progress = progress[entry.id] ?? Progress(sinceMilliseconds: now, generation: contents.generation)
+            let progress = progress[entry.id] ?? Progress(since: now, generation: contents.generation)
             self.progress[entry.id] = progress
             if entry.isDropped || entry.isOpen {
                 settle(entry, progress, mayWrite: mayWrite, now: now)
             } else {
-                let isRecent = now - progress.sinceMilliseconds < 20_000
-                nextStepMilliseconds = min(nextStepMilliseconds, now + (isRecent ? Self.pollMilliseconds : 200))
+                let isRecent = now - progress.since < 20_000
+                nextStep = min(nextStep, now + (isRecent ? Self.pollMilliseconds : 200))
                 guard mayWrite, adoptedGeneration >= progress.generation else { continue }
                 if entry.isLive { vote(on: entry, progress, &executor, now: now) }
-                edits += creator.decide(entry, ageMilliseconds: now - progress.sinceMilliseconds)
+                edits += creator.decide(entry, ageMilliseconds: now - progress.since)
                 if !isRecent { reviewOldWish(entry, progress) }
                 writeEdits(&executor)
             }
@@ -177,20 +177,20 @@ public final class CatalogKeeper {
             conversions.awaitAdoption(id, ticket: ticket, now: now)
         }
         edits += conversions.step(contents.catalog, mayWrite: mayWrite, answers: &answers, now: now)
-        if conversions.isBusy { nextStepMilliseconds = min(nextStepMilliseconds, now + 100) }
+        if conversions.isBusy { nextStep = min(nextStep, now + 100) }
         for drop in drops where drop.ids.allSatisfy({ isForgotten($0) }) { answers.append((drop.ticket, drop.reply)) }
         drops.removeAll { $0.ids.allSatisfy { isForgotten($0) } }
         if mayWrite { writeEdits(&executor) }
         for change in exchange(&changes, with: []) {
-            if routed.contains(change.id) || now >= change.untilMilliseconds {
+            if routed.contains(change.id) || now >= change.until {
                 inputs.append(change.input)
             } else {
                 changes.append(change)
             }
         }
         let isBusy = !edits.isEmpty || !drops.isEmpty || !changes.isEmpty
-        nextStepMilliseconds = min(
-            nextStepMilliseconds, isBusy ? now + Self.pollMilliseconds : creator.nextStepMilliseconds)
+        nextStep = min(
+            nextStep, isBusy ? now + Self.pollMilliseconds : creator.nextStep)
     }
 
     private func isForgotten(_ id: KeyspaceID) -> Bool {
@@ -222,13 +222,13 @@ public final class CatalogKeeper {
 
     /// Opens or drops the keyspace on this node, but only once a crash cannot undo the catalog's decision. Then starts
     /// the recovery of a restored keyspace, and makes the catalog edits that this node owes.
-    private func settle(_ entry: KeyspaceCatalog.Entry, _ progress: Progress, mayWrite: Bool, now: Int64) {
+    private func settle(_ entry: KeyspaceCatalog.Entry, _ progress: Progress, mayWrite: Bool, now: MonotonicTime) {
         let own = node.id
         let isDurable = isDurable(progress, at: entry.isDropped ? .dropped : .open)
         let owesEdit =
             entry.isDropped ? !entry.fieldNames.isEmpty : entry.votes[own] != nil && !entry.heardBy.contains(own)
         if !isDurable || owesEdit {
-            nextStepMilliseconds = min(nextStepMilliseconds, now + (isDurable ? 100 : Self.pollMilliseconds))
+            nextStep = min(nextStep, now + (isDurable ? 100 : Self.pollMilliseconds))
         }
         guard isDurable else { return }
         if !exchange(&progress.isPosted, with: true) {
@@ -239,7 +239,7 @@ public final class CatalogKeeper {
             }
         }
         if entry.isOpen, entry.isRestored, !progress.isRecovering, node.memberNodes == [own] {
-            nextStepMilliseconds = min(nextStepMilliseconds, now + 100)
+            nextStep = min(nextStep, now + 100)
             progress.isRecovering = mayWrite && routed.contains(entry.id)
             if progress.isRecovering { submit(.recover(entry.id), ticket: 0, now: now) }
         }
@@ -276,7 +276,7 @@ public final class CatalogKeeper {
 
     private func vote(
         on entry: KeyspaceCatalog.Entry, _ progress: Progress, _ executor: inout Executor<some PartitionLocking>,
-        now: Int64
+        now: MonotonicTime
     ) {
         let own = node.id
         var vote: KeyspaceVote?
@@ -298,7 +298,7 @@ public final class CatalogKeeper {
     /// and the other is refused, so they cannot wait for each other.
     private func examine(
         _ entry: KeyspaceCatalog.Entry, _ progress: Progress, _ executor: inout Executor<some PartitionLocking>,
-        now: Int64
+        now: MonotonicTime
     ) -> KeyspaceVote? {
         guard let definition = entry.definition else { return nil }
         // Read again, because this step may have pledged for another wish.
@@ -312,7 +312,7 @@ public final class CatalogKeeper {
             return search.hasFoundKey
                 ? .no(reason: "has CRDT keys under that prefix; A2.KEYSPACE ADOPT takes them over") : .pledged
         }
-        if let next = search.partition, !executor.reserved.contains(next) { nextStepMilliseconds = now }
+        if let next = search.partition, !executor.reserved.contains(next) { nextStep = now }
         return nil
     }
 }

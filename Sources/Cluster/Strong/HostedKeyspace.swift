@@ -31,12 +31,12 @@ final class HostedKeyspace {
     /// Requests that wait for the end of a conversion.
     private var held: [QueuedRequest] = []
     private var reportedSummary: KeyspaceSummary?
-    private var nextTickMilliseconds: Int64 = 0
+    private var nextTick: MonotonicTime = .zero
     private var isUpkeepBehind = false
     private var isIndexing = false
     private var hasUnstartedReads = false
     /// The monotonic time of the last order or request.
-    private var activeMilliseconds: Int64 = 0
+    private var lastActive: MonotonicTime = .zero
     /// The state's time, and when it had reached that. Only the TTLs in the replies to stale reads depend on it.
     private var reached: (time: KeyspaceTime, at: RawTime)?
     private var fullVoter: UInt8?
@@ -66,18 +66,18 @@ final class HostedKeyspace {
     func report(_ report: RunnerReport) { outputs.append(.runner(id, report)) }
 
     /// The monotonic time of the next `step` if nothing arrives.
-    var nextStepMilliseconds: Int64 {
-        if let owner, owner.isPaused { return nextTickMilliseconds }
-        return isUpkeepBehind || isIndexing || hasUnstartedReads || !requests.isEmpty ? .min : nextTickMilliseconds
+    var nextStep: MonotonicTime {
+        if let owner, owner.isPaused { return nextTick }
+        return isUpkeepBehind || isIndexing || hasUnstartedReads || !requests.isEmpty ? .distantPast : nextTick
     }
 
-    private func noteActivity(at steady: Int64) {
-        activeMilliseconds = steady
-        nextTickMilliseconds = min(nextTickMilliseconds, steady + Self.tickMilliseconds)
+    private func noteActivity(at steady: MonotonicTime) {
+        lastActive = steady
+        nextTick = min(nextTick, steady + Self.tickMilliseconds)
     }
 
     func follow(_ order: RunnerOrder, _ now: Moment, snapshotBucketsMax: Int) throws(ReplayFailure) {
-        let steady = now.monotonicMilliseconds
+        let steady = now.monotonic
         noteActivity(at: steady)
         runner.context.pointee.audience.events = []
         try state.follow(order, runner.context)
@@ -96,7 +96,7 @@ final class HostedKeyspace {
             let clock = KeyspaceClock(of: state, lastEntry: lastEntry, now)
             role = .owner(KeyspaceOwner(ballot: ballot, state: state, scope: scope, clock: clock, runner: runner))
             reportedSummary = nil
-            nextTickMilliseconds = steady
+            nextTick = steady
         case .stop:
             owner?.dropClients()
             role = .unreadable
@@ -114,7 +114,7 @@ final class HostedKeyspace {
     /// Queues a request, or cancels a queued one. If this node is not the owner, it drops all but stale reads; the
     /// sender repeats a request when it learns of the next owner.
     func receive(_ queued: QueuedRequest) {
-        noteActivity(at: queued.arrivalMilliseconds)
+        noteActivity(at: queued.arrivedAt)
         let request = queued.request
         if request.intent == .cancel || request.intent == .withdraw {
             requests.removeAll(where: queued.isSame)
@@ -141,9 +141,9 @@ final class HostedKeyspace {
     }
 
     func step(_ now: Moment) {
-        let steady = now.monotonicMilliseconds
-        let isTick = steady >= nextTickMilliseconds
-        if isTick { state.exports.dropIdle(steadyMilliseconds: steady) }
+        let steady = now.monotonic
+        let isTick = steady >= nextTick
+        if isTick { state.exports.dropIdle(monotonicTime: steady) }
         defer { if isTick { scheduleTick(after: steady) } }
         if let owner {
             owner.readClock(now)
@@ -188,10 +188,10 @@ final class HostedKeyspace {
     }
 
     /// Idle keyspaces have their ticks at the same times, so that one wake-up serves many.
-    private func scheduleTick(after steady: Int64) {
-        let isActive = steady - activeMilliseconds <= Self.parkedMillisecondsMax
+    private func scheduleTick(after steady: MonotonicTime) {
+        let isActive = steady - lastActive <= Self.parkedMillisecondsMax
         let rest = min(isActive ? 0 : owner?.restMilliseconds ?? .max, Self.idleTickMilliseconds)
-        nextTickMilliseconds = ((steady + rest) / Self.tickMilliseconds + 1) * Self.tickMilliseconds
+        nextTick = (steady + rest).nextMultiple(ofMilliseconds: Self.tickMilliseconds)
     }
 
     private var sweeps: Bool { runner.node.memory.sweepsExpired.load(ordering: .relaxed) }
@@ -215,7 +215,7 @@ final class HostedKeyspace {
     }
 
     private func runBatch(_ owner: KeyspaceOwner, _ now: Moment, isTimeDue: Bool) {
-        let steady = now.monotonicMilliseconds
+        let steady = now.monotonic
         if !parked.isEmpty {
             let isDue = parked.map {
                 !awaitsIndex($0) && (runner.hasLibraries(for: $0.request) || hasWaitedEnough($0, steady))
@@ -248,8 +248,8 @@ final class HostedKeyspace {
         requests.removeFirst(count)
     }
 
-    private func hasWaitedEnough(_ queued: QueuedRequest, _ steadyMilliseconds: Int64) -> Bool {
-        steadyMilliseconds - queued.arrivalMilliseconds >= Self.parkedMillisecondsMax
+    private func hasWaitedEnough(_ queued: QueuedRequest, _ monotonicTime: MonotonicTime) -> Bool {
+        monotonicTime - queued.arrivedAt >= Self.parkedMillisecondsMax
     }
 
     private func propose(_ owner: KeyspaceOwner, needsRound: Bool) {
@@ -263,7 +263,7 @@ final class HostedKeyspace {
 
     /// Answers the queued stale reads. They run before the owner's next batch, so that they wait for no later commit.
     private func answerStaleReads(_ now: Moment) {
-        staleReads.removeAll { hasWaitedEnough($0, now.monotonicMilliseconds) }
+        staleReads.removeAll { hasWaitedEnough($0, now.monotonic) }
         if case .unreadable = role { return }
         if state.conversion.holdsClients { return }
         runner.enter(state, scope)

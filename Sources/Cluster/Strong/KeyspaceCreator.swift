@@ -15,9 +15,9 @@ struct KeyspaceCreator {
         let definition: KeyspaceDefinition
         /// Nil for a keyspace that the configuration declares.
         let ticket: UInt64?
-        var deadlineMilliseconds: Int64
+        var deadline: MonotonicTime
         var wish: KeyspaceID?
-        var nextWishMilliseconds: Int64
+        var nextWish: MonotonicTime
     }
 
     private enum Verdict {
@@ -26,13 +26,13 @@ struct KeyspaceCreator {
         case outranked
     }
 
-    private(set) var nextStepMilliseconds = Int64.max
+    private(set) var nextStep = MonotonicTime.distantFuture
     private let node: Node
     private var random: SeededRandom
     private var creations: [Creation] = []
     private var verdicts: [KeyspaceID: Verdict] = [:]
     /// For each declared keyspace by name: when to try next, and the pause after that.
-    private var attempts: [String: (nextMilliseconds: Int64, pauseMilliseconds: Int64)] = [:]
+    private var attempts: [String: (next: MonotonicTime, pauseMilliseconds: Int64)] = [:]
     /// The declared keyspaces that a member has refused, as it does if keys exist already.
     private var refusedNames: Set<String> = []
     /// Adoptions whose keyspace has opened, and whose client now waits for the outcome.
@@ -51,11 +51,11 @@ struct KeyspaceCreator {
         return KeyspaceID(rawValue: (random.next() | tagCount) & ~(tagCount - 1) | UInt64(scanTag))
     }
 
-    mutating func begin(_ definition: KeyspaceDefinition, ticket: UInt64?, now: Int64) {
+    mutating func begin(_ definition: KeyspaceDefinition, ticket: UInt64?, now: MonotonicTime) {
         creations.append(
             Creation(
-                definition: definition, ticket: ticket, deadlineMilliseconds: now + timeoutMilliseconds,
-                nextWishMilliseconds: now))
+                definition: definition, ticket: ticket, deadline: now + timeoutMilliseconds,
+                nextWish: now))
     }
 
     // MARK: Votes
@@ -126,15 +126,15 @@ struct KeyspaceCreator {
     // MARK: Creations
 
     mutating func step(
-        _ contents: KeyspaceRegistry.Contents, mayWrite: Bool, answers: inout [CatalogKeeper.Answer], now: Int64
+        _ contents: KeyspaceRegistry.Contents, mayWrite: Bool, answers: inout [CatalogKeeper.Answer], now: MonotonicTime
     ) -> [Transaction] {
-        nextStepMilliseconds = .max
+        nextStep = .distantFuture
         for definition in contents.declared {
             // Skip a database that is being migrated from Redis: the migration's switch creates its keyspaces.
             if node.cluster.source.phase(of: definition.database) == nil {
                 declare(definition, contents, now: now)
             } else {
-                nextStepMilliseconds = min(nextStepMilliseconds, now + 1000)
+                nextStep = min(nextStep, now + 1000)
             }
         }
         var edits: [Transaction] = []
@@ -148,7 +148,7 @@ struct KeyspaceCreator {
                 let reply = advance(&creation, contents.catalog, mayWrite: mayWrite && edits.isEmpty, &edits, now: now)
             else {
                 creations.append(creation)
-                nextStepMilliseconds = min(nextStepMilliseconds, now + 20)
+                nextStep = min(nextStep, now + 20)
                 continue
             }
             if let wish = creation.wish { verdicts[wish] = nil }
@@ -171,7 +171,9 @@ struct KeyspaceCreator {
         }
     }
 
-    private mutating func declare(_ definition: KeyspaceDefinition, _ contents: KeyspaceRegistry.Contents, now: Int64) {
+    private mutating func declare(
+        _ definition: KeyspaceDefinition, _ contents: KeyspaceRegistry.Contents, now: MonotonicTime
+    ) {
         if let open = contents.map.keyspaces.first(where: { $0.isOpen && $0.definition.covers(definition) }) {
             let isMismatch = (open.definition.scope == .local) != (definition.scope == .local)
             if isMismatch, reportedScopeMismatches.insert(open.id).inserted {
@@ -186,13 +188,13 @@ struct KeyspaceCreator {
         // Nodes with the same configuration take turns, so that their wishes rarely collide.
         let rank = Int64(node.memberNodes.count { $0 < node.id })
         var attempt = attempts[definition.name] ?? (now + rank * 500, 1000)
-        if now >= attempt.nextMilliseconds, !creations.contains(where: { $0.definition.name == definition.name }) {
+        if now >= attempt.next, !creations.contains(where: { $0.definition.name == definition.name }) {
             begin(definition, ticket: nil, now: now)
             // The pause doubles without limit, because each failed wish leaves a field in the catalog.
             attempt = (now + attempt.pauseMilliseconds, attempt.pauseMilliseconds * (unlinkedMember == nil ? 2 : 1))
         }
         attempts[definition.name] = attempt
-        nextStepMilliseconds = min(nextStepMilliseconds, max(attempt.nextMilliseconds, now + 20))
+        nextStep = min(nextStep, max(attempt.next, now + 20))
     }
 
     private var unlinkedMember: UInt8? {
@@ -202,16 +204,17 @@ struct KeyspaceCreator {
     /// Takes the creation's next step, which may add a wish to `edits`. Returns the client's reply, or nil while the
     /// creation goes on.
     private mutating func advance(
-        _ creation: inout Creation, _ catalog: KeyspaceCatalog, mayWrite: Bool, _ edits: inout [Transaction], now: Int64
+        _ creation: inout Creation, _ catalog: KeyspaceCatalog, mayWrite: Bool, _ edits: inout [Transaction],
+        now: MonotonicTime
     ) -> String? {
         let definition = creation.definition
-        let isLate = now >= creation.deadlineMilliseconds
+        let isLate = now >= creation.deadline
         let live = catalog.entries.filter(\.isLive)
         let same = live.filter { $0.definition?.isRepeated(by: definition) == true }
         if let open = same.first(where: \.isOpen) {
             // Wait a moment for the other members to hear of the opening, so that the client's next command works
             // through any node.
-            creation.deadlineMilliseconds = min(creation.deadlineMilliseconds, now + 2000)
+            creation.deadline = min(creation.deadline, now + 2000)
             guard isLate || open.heardBy.isSuperset(of: open.votes.keys) else { return nil }
             return open.firstVoters?.voters.count == 2
                 ? "+OK two voters: the keyspace stops if either fails, so add a third "
@@ -219,13 +222,13 @@ struct KeyspaceCreator {
         }
         if let wish = creation.wish {
             guard catalog[wish]?.isDropped == true else {
-                return now < creation.deadlineMilliseconds + 2 * timeoutMilliseconds
+                return now < creation.deadline + 2 * timeoutMilliseconds
                     ? nil : "-ERR this node accepts no writes; the keyspace may still be created"
             }
             switch verdicts.removeValue(forKey: wish) {
             case .outranked:
                 creation.wish = nil
-                creation.nextWishMilliseconds = now + 300
+                creation.nextWish = now + 300
             case .refused(let reason): return "-ERR " + reason
             case nil: return "-ERR the keyspace was dropped while it was being created"
             }
@@ -235,7 +238,7 @@ struct KeyspaceCreator {
             return isLate ? "-ERR " + delay : nil
         }
         if isLate { return "-ERR other keyspaces were being created at the same time; try again" }
-        guard now >= creation.nextWishMilliseconds else { return nil }
+        guard now >= creation.nextWish else { return nil }
         let usedTags = Set(live.map(\.id.scanTag))
         let id = makeID(
             scanTag: (0..<KeyspaceID.scanTagCount).shuffled(using: &random).first { !usedTags.contains($0) } ?? 0)

@@ -60,7 +60,7 @@ public final class KeyspaceDestination: RemoteDestination {
 
     public var isIdle: Bool { tracker.pendingCount == 0 }
     public var hasMessages: Bool { !tracker.messages.isEmpty }
-    public var nextTickMilliseconds: Int64 { tracker.nextTickMilliseconds }
+    public var nextTick: MonotonicTime { tracker.nextTick }
 
     public func takeMessages() -> [AddressedMessage] { exchange(&tracker.messages, with: []) }
 
@@ -70,7 +70,7 @@ public final class KeyspaceDestination: RemoteDestination {
         if case .keyspace = target { true } else { false }
     }
 
-    public override func startRound(of batch: RemoteBatch, for client: RemoteClient, now: Int64) {
+    public override func startRound(of batch: RemoteBatch, for client: RemoteClient, now: MonotonicTime) {
         guard let first = batch.firstPending, case .keyspace(let id) = batch.pieces[first].target else {
             preconditionFailure("a piece names no keyspace")
         }
@@ -126,7 +126,7 @@ public final class KeyspaceDestination: RemoteDestination {
     }
 
     /// Sends the call to the keyspace's owner. `completion` gets the answer, or nil if none comes in time.
-    public func start(_ call: OwnerCall, now: Int64, completion: @escaping ([UInt8]?) -> Void) {
+    public func start(_ call: OwnerCall, now: MonotonicTime, completion: @escaping ([UInt8]?) -> Void) {
         let slot = occupy(Slot(completion: completion), for: nil)
         var request = StrongRequest(keyspace: call.keyspace, requestSlot: RequestSlot(loop: loop, index: slot))
         request.intent = call.intent
@@ -136,17 +136,17 @@ public final class KeyspaceDestination: RemoteDestination {
         tracker.start(request, now: now)
     }
 
-    public override func cancelWait(of client: RemoteClient, now: Int64) {
+    public override func cancelWait(of client: RemoteClient, now: MonotonicTime) {
         guard let slot = slotsByClient[ObjectIdentifier(client)] else { return }
         let isTimeout = if case .timeout = client.batch?.interruption { client.address != nil } else { false }
         tracker.cancel(requestSlot: slot, isTimeout: isTimeout, now: now)
         followProgress(now: now)
     }
 
-    public override func abandon(_ client: RemoteClient, isExpelled: Bool, now: Int64) {
+    public override func abandon(_ client: RemoteClient, isExpelled: Bool, now: MonotonicTime) {
         guard let slot = slotsByClient[ObjectIdentifier(client)], let batch = client.batch,
             case .commands = batch.purpose,
-            isExpelled || now - batch.startMilliseconds >= Self.slowMilliseconds
+            isExpelled || now - batch.startedAt >= Self.slowMilliseconds
         else { return }
         slots[slot].isAbandoned = true
         cancelWait(of: client, now: now)
@@ -170,14 +170,14 @@ public final class KeyspaceDestination: RemoteDestination {
         return slot
     }
 
-    public override func release(_ client: RemoteClient, now: Int64) {
+    public override func release(_ client: RemoteClient, now: MonotonicTime) {
         guard let slot = slotsByClient.removeValue(forKey: ObjectIdentifier(client)) else { return }
         slots[slot].client = nil
         vacate(slot, now: now)
     }
 
     /// Asks one owner to drop the slot's watch; its answer leads here again. Frees the slot when no watch is left.
-    private func vacate(_ slot: Int, now: Int64) {
+    private func vacate(_ slot: Int, now: MonotonicTime) {
         guard let id = slots[slot].watched.popLast() else { return freeSlots.append(slot) }
         var request = StrongRequest(keyspace: id, requestSlot: RequestSlot(loop: loop, index: slot))
         request.intent = .release
@@ -186,7 +186,7 @@ public final class KeyspaceDestination: RemoteDestination {
 
     // MARK: Outcomes
 
-    public func handle(_ event: ConsensusEvent, now: Int64) {
+    public func handle(_ event: ConsensusEvent, now: MonotonicTime) {
         switch event {
         case .route(let id, let route):
             tracker.messages += subscriptions.setRoute(route, of: id, isInCharge: loop == 0, node)
@@ -198,7 +198,7 @@ public final class KeyspaceDestination: RemoteDestination {
         followProgress(now: now)
     }
 
-    private func receive(_ bytes: ByteView, from sender: UInt8, now: Int64) {
+    private func receive(_ bytes: ByteView, from sender: UInt8, now: MonotonicTime) {
         switch bytes.raw.first.flatMap(StrongMessageKind.init(rawValue:)) {
         case .reply: if let reply = StrongReply(decoding: bytes) { tracker.receive(reply, from: sender, now: now) }
         case .publications: HeldPublications.publish(bytes, on: node)
@@ -216,13 +216,13 @@ public final class KeyspaceDestination: RemoteDestination {
         }
     }
 
-    public func tick(now: Int64) {
+    public func tick(now: MonotonicTime) {
         if loop == 0 { tracker.messages += subscriptions.tick(node) }
         tracker.tick(now: now)
         followProgress(now: now)
     }
 
-    private func followProgress(now: Int64) {
+    private func followProgress(now: MonotonicTime) {
         for (slot, id, progress) in exchange(&tracker.progress, with: []) {
             guard let client = slots[slot].client, let batch = client.batch else {
                 var answer: [UInt8]?
@@ -242,7 +242,7 @@ public final class KeyspaceDestination: RemoteDestination {
                 if batch.pieces.contains(where: \.mayWrite) { batch.tokens.known.add(index: reply.index, of: id) }
                 if case .returned = reply.outcome { node.cluster.keyspaces.setStance(.returned, on: id) }
                 take(reply, for: slots[slot].pieces, of: batch, client)
-                batch.isSlow = now - batch.startMilliseconds >= Self.slowMilliseconds
+                batch.isSlow = now - batch.startedAt >= Self.slowMilliseconds
             case .unanswered(let sent):
                 giveUp(slots[slot].pieces, of: batch, in: id, mayHaveWritten: sent?.mayWrite == true)
                 guard let sent, batch.blockingCommand != nil else { break }

@@ -25,7 +25,7 @@ struct KeyspaceExports {
         /// The origin repeats a read whose reply was lost, so the latest piece is kept.
         var latest: (number: Int64, isLast: Bool, parts: [[UInt8]])?
         /// When `dropIdle` first saw the export after its latest request for a piece; nil until then.
-        var idleSinceMilliseconds: Int64?
+        var idleSince: MonotonicTime?
 
         init(id: Int64, on node: Node) {
             self.id = id
@@ -57,10 +57,10 @@ struct KeyspaceExports {
         }
     }
 
-    mutating func dropIdle(steadyMilliseconds now: Int64) {
+    mutating func dropIdle(monotonicTime now: MonotonicTime) {
         drop { export in
-            let since = export.idleSinceMilliseconds ?? now
-            export.idleSinceMilliseconds = since
+            let since = export.idleSince ?? now
+            export.idleSince = since
             return now - since > Self.idleMillisecondsMax
         }
     }
@@ -86,7 +86,7 @@ struct KeyspaceExports {
             partition.pointee.causal.beginWalk()
         }
         guard let export = exports.first(where: { $0.id == id }) else { throw Self.interrupted }
-        export.idleSinceMilliseconds = nil
+        export.idleSince = nil
         if number == (export.latest?.number ?? -1) + 1, export.latest?.isLast != true {
             // The last slice may have seen writes whose entry is made only after it, so one more piece follows.
             let isLast = export.walk == nil

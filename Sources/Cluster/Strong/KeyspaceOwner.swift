@@ -15,7 +15,7 @@ import A2Remote
 struct QueuedRequest {
     let request: StrongRequest
     let sender: LinkEnd
-    let arrivalMilliseconds: Int64
+    let arrivedAt: MonotonicTime
 
     var id: RequestID { RequestID(node: sender.node, requestSlot: request.requestSlot, number: request.number) }
 
@@ -92,7 +92,7 @@ final class KeyspaceOwner {
     func readClock(_ now: Moment) {
         clock.advance(to: now, hasDeadlines: state.hasDeadlines)
         if faults.contains(.followsOwnClock) { clock = KeyspaceClock(following: now) }
-        transfers.steadyMilliseconds = now.monotonicMilliseconds
+        transfers.monotonicTime = now.monotonic
         runner.distrustsClock = now.unix != now.cluster
     }
 

@@ -260,7 +260,7 @@ public final class KeyspaceState {
         // Index only while the sweep is allowed, because indexing can also find that a key has expired.
         let indexes = sweeps && maintainIndexes(context, bucketsMax: bucketsMax)
         if sweeps, let node {
-            node.health.queues.look(in: partition, context: context) { node.process.steadyMilliseconds() }
+            node.health.queues.look(in: partition, context: context) { node.process.monotonicTime() }
         }
         let compacts = partition.pointee.compact(stepsMax: bucketsMax)
         node?.memory.reportArena(partition)

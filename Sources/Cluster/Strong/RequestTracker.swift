@@ -24,12 +24,12 @@ final class RequestTracker {
         var sendCount = 0
         /// The monotonic time at which the request is given up. Nil while the owner holds it as a blocked command,
         /// which waits without this limit.
-        var giveUpMilliseconds: Int64?
-        /// When to send a stale read again; `.max` for other requests.
-        var repeatMilliseconds = Int64.max
+        var giveUpAt: MonotonicTime?
+        /// When to send a stale read again; `.distantFuture` for other requests.
+        var nextRepeat = MonotonicTime.distantFuture
         /// When to ask the owner whether the request's script is still running. `overdueScript` is the kind of script
         /// that the owner last reported as busy.
-        var probeMilliseconds = Int64.max
+        var nextProbe = MonotonicTime.distantFuture
         var overdueScript: ScriptKind?
         var startUnixMilliseconds: Int64 = 0
 
@@ -44,7 +44,7 @@ final class RequestTracker {
     var messages: [AddressedMessage] = []
     var progress: [(requestSlot: Int, keyspace: KeyspaceID, progress: Progress)] = []
     /// A lower bound on the monotonic time at which `tick` has work.
-    private(set) var nextTickMilliseconds = Int64.max
+    private(set) var nextTick = MonotonicTime.distantFuture
     private(set) var pendingCount = 0
     private let node: Node
     private var routes: [KeyspaceID: VoterRoute] = [:]
@@ -67,7 +67,8 @@ final class RequestTracker {
     /// Numbers the request and sends it. `scripts` are those that the request names, in case the voter asks for their
     /// texts.
     func start(
-        _ request: consuming StrongRequest, _ readMode: ReadMode = .consistent, scripts: [Script] = [], now: Int64
+        _ request: consuming StrongRequest, _ readMode: ReadMode = .consistent, scripts: [Script] = [],
+        now: MonotonicTime
     ) {
         let requestSlot = request.requestSlot.index
         request.number = takeNumber()
@@ -82,15 +83,15 @@ final class RequestTracker {
 
     /// Starts asking the owner about the request's script once it has run for `busy-reply-threshold`. While the owner
     /// reports it as busy, PING on this node says BUSY. Call after `start`.
-    func watchScript(requestSlot: Int, unixMilliseconds: Int64, now: Int64) {
+    func watchScript(requestSlot: Int, unixMilliseconds: Int64, now: MonotonicTime) {
         pending[requestSlot]?.startUnixMilliseconds = unixMilliseconds
         let due = now + max(node.scripts.busyMilliseconds, Self.probeMillisecondsMin)
-        pending[requestSlot]?.probeMilliseconds = due
-        nextTickMilliseconds = min(nextTickMilliseconds, due)
+        pending[requestSlot]?.nextProbe = due
+        nextTick = min(nextTick, due)
     }
 
-    private func probeScript(of pending: Pending, now: Int64) {
-        pending.probeMilliseconds = now + Self.probeMillisecondsMin
+    private func probeScript(of pending: Pending, now: MonotonicTime) {
+        pending.nextProbe = now + Self.probeMillisecondsMin
         sendOnce(.probeScript, about: pending)
     }
 
@@ -113,11 +114,11 @@ final class RequestTracker {
         return nextNumber
     }
 
-    private func awaitOutcome(of pending: Pending, now: Int64) {
-        guard pending.giveUpMilliseconds == nil else { return }
+    private func awaitOutcome(of pending: Pending, now: MonotonicTime) {
+        guard pending.giveUpAt == nil else { return }
         let deadline = now + node.cluster.keyspaces.timeoutMilliseconds
-        pending.giveUpMilliseconds = deadline
-        nextTickMilliseconds = min(nextTickMilliseconds, deadline)
+        pending.giveUpAt = deadline
+        nextTick = min(nextTick, deadline)
     }
 
     private func destination(of pending: Pending, _ route: VoterRoute?) -> UInt8? {
@@ -125,10 +126,10 @@ final class RequestTracker {
         return pending.readMode == .local ? route?.local : route?.nearest
     }
 
-    private func send(_ pending: Pending, now: Int64) {
+    private func send(_ pending: Pending, now: MonotonicTime) {
         if pending.request.allowsStaleState {
-            pending.repeatMilliseconds = now + Self.staleReadRepeatMilliseconds
-            nextTickMilliseconds = min(nextTickMilliseconds, pending.repeatMilliseconds)
+            pending.nextRepeat = now + Self.staleReadRepeatMilliseconds
+            nextTick = min(nextTick, pending.nextRepeat)
         }
         guard let destination = destination(of: pending, routes[pending.request.keyspace]) else { return }
         if pending.sendCount > 0, pending.request.intent != .cancel {
@@ -140,7 +141,7 @@ final class RequestTracker {
 
     /// Asks the owner to cancel a blocking or queued command, because only the owner can say whether it has run
     /// meanwhile. A stale read is given up at once.
-    func cancel(requestSlot: Int, isTimeout: Bool, now: Int64) {
+    func cancel(requestSlot: Int, isTimeout: Bool, now: MonotonicTime) {
         guard requestSlot < pending.count, let pending = pending[requestSlot], pending.request.intent == .run else {
             return
         }
@@ -159,7 +160,7 @@ final class RequestTracker {
         send(pending, now: now)
     }
 
-    func setRoute(_ route: VoterRoute, of id: KeyspaceID, now: Int64) {
+    func setRoute(_ route: VoterRoute, of id: KeyspaceID, now: MonotonicTime) {
         let former = routes.updateValue(route, forKey: id)
         // Resend the requests in the order in which they began, so that blocked clients keep their places at the new
         // owner.
@@ -173,7 +174,7 @@ final class RequestTracker {
         }
     }
 
-    func receive(_ reply: StrongReply, from sender: UInt8, now: Int64) {
+    func receive(_ reply: StrongReply, from sender: UInt8, now: MonotonicTime) {
         let requestSlot = reply.requestSlot.index
         guard requestSlot < pending.count, let pending = pending[requestSlot], pending.request.number == reply.number
         else { return }
@@ -181,7 +182,7 @@ final class RequestTracker {
         case .blocked(let timeoutMilliseconds, let body):
             guard pending.request.intent == .run, sender == routes[pending.request.keyspace]?.owner else { return }
             pending.request.body = body
-            pending.giveUpMilliseconds = nil
+            pending.giveUpAt = nil
             progress.append(
                 (requestSlot, pending.request.keyspace, .blocked(timeoutMilliseconds: timeoutMilliseconds, body: body)))
         case .needsScripts:
@@ -216,34 +217,34 @@ final class RequestTracker {
 
     /// Keeps trying to cancel a blocking command that was given up, for half of `RequestRows.keptMilliseconds`: the
     /// owner may still have the waiter, or have popped an element for it.
-    func keepCancelling(_ request: consuming StrongRequest, now: Int64) {
+    func keepCancelling(_ request: consuming StrongRequest, now: MonotonicTime) {
         let requestSlot = request.requestSlot.index
         request.intent = .cancel
         request.body = []
         let orphan = Pending(request, .consistent, [])
-        orphan.giveUpMilliseconds = now + RequestRows.keptMilliseconds / 2
+        orphan.giveUpAt = now + RequestRows.keptMilliseconds / 2
         orphan.sendCount = 1
-        nextTickMilliseconds = min(nextTickMilliseconds, now + RequestRows.keptMilliseconds / 2)
+        nextTick = min(nextTick, now + RequestRows.keptMilliseconds / 2)
         pending[requestSlot] = orphan
         pendingCount += 1
         send(orphan, now: now)
     }
 
-    func tick(now: Int64) {
-        guard now >= nextTickMilliseconds else { return }
-        var next = Int64.max
+    func tick(now: MonotonicTime) {
+        guard now >= nextTick else { return }
+        var next = MonotonicTime.distantFuture
         for case let pending? in pending {
-            if now >= (pending.giveUpMilliseconds ?? .max) {
+            if now >= (pending.giveUpAt ?? .distantFuture) {
                 // Withdraw the request: it may be queued behind a slow script, and no client waits for it any more.
                 if pending.sendCount > 0, pending.request.intent == .run { sendOnce(.withdraw, about: pending) }
                 finish(pending, .unanswered(sent: pending.sendCount > 0 ? pending.request : nil))
                 continue
             }
-            if now >= pending.repeatMilliseconds { send(pending, now: now) }
-            if now >= pending.probeMilliseconds { probeScript(of: pending, now: now) }
-            next = min(next, pending.giveUpMilliseconds ?? .max, pending.repeatMilliseconds, pending.probeMilliseconds)
+            if now >= pending.nextRepeat { send(pending, now: now) }
+            if now >= pending.nextProbe { probeScript(of: pending, now: now) }
+            next = min(next, pending.giveUpAt ?? .distantFuture, pending.nextRepeat, pending.nextProbe)
         }
-        nextTickMilliseconds = max(next, now + Self.tickMillisecondsMin)
+        nextTick = max(next, now + Self.tickMillisecondsMin)
     }
 
 }

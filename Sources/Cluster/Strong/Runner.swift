@@ -24,7 +24,7 @@ public final class Runner {
     public var state: KeyspaceState? { hosted?.state }
 
     /// The monotonic time at which `step` is due even without an event.
-    public var nextStepMilliseconds: Int64 { hosted?.nextStepMilliseconds ?? .max }
+    public var nextStep: MonotonicTime { hosted?.nextStep ?? .distantFuture }
 
     public func takeOutputs() -> [ConsensusInput] {
         if let hosted { outputs += exchange(&hosted.outputs, with: []) }
@@ -52,7 +52,7 @@ public final class Runner {
         case .received(let bytes, let sender):
             guard let request = bytes.withView({ StrongRequest(decoding: $0) }) else { return }
             hosted?.receive(
-                QueuedRequest(request: request, sender: sender, arrivalMilliseconds: now.monotonicMilliseconds))
+                QueuedRequest(request: request, sender: sender, arrivedAt: now.monotonic))
         case .linkClosed(let sender): hosted?.forget(sender)
         default: break
         }

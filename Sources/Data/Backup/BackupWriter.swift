@@ -12,7 +12,7 @@ public struct BackupWriter {
         let times: ObjectTimes
         let scope: BackupScope
         let endedKeyspaces: [String]
-        let monotonicMilliseconds: Int64
+        let monotonicTime: MonotonicTime
     }
 
     public var index: BackupIndex
@@ -21,7 +21,7 @@ public struct BackupWriter {
     private let keys: BackupKeys
     /// The scope that was observed at the end of the previous shipment.
     private var observed: BackupScope
-    private var lastShipmentMilliseconds: Int64?
+    private var lastShipment: MonotonicTime?
     /// The shipment whose upload has failed. The store may still complete it, so the next attempt must have the same
     /// contents.
     private var unconfirmed: Shipment?
@@ -119,12 +119,12 @@ public struct BackupWriter {
         invariant(index.shipmentCount == 0 || hasStoredIndex, "a second shipment precedes the index")
         var advanced = directory
         let files = try advanced.listChanges()
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         let times = ObjectTimes(
             listed: SystemClock.clusterMilliseconds, until: max(time, index.untilUnixMilliseconds + 1))
         unconfirmed = Shipment(
             files: files, directory: advanced, times: times, scope: scope, endedKeyspaces: endedKeyspaces,
-            monotonicMilliseconds: now)
+            monotonicTime: now)
         willSend(position)
         try resume()
     }
@@ -154,8 +154,8 @@ public struct BackupWriter {
         index.untilUnixMilliseconds = shipment.times.until
         index.endedKeyspaces = observed.endedKeyspaces
         index.keyspaceSnapshots = directory.keyspaceSnapshots
-        let now = shipment.monotonicMilliseconds
-        index.runningMilliseconds += now - (exchange(&lastShipmentMilliseconds, with: now) ?? now)
+        let now = shipment.monotonicTime
+        index.runningMilliseconds += now - (exchange(&lastShipment, with: now) ?? now)
         // The index is written last, so that it never lists an object that the store has not received.
         try storeIndex()
     }

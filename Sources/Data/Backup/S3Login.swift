@@ -13,7 +13,7 @@ struct S3Keys {
 final class S3Login {
     private let http: HTTPClient
     private let environment = Environment.all.filter { !$0.value.isEmpty }
-    private var temporary: (keys: S3Keys, fetchedMilliseconds: Int64)?
+    private var temporary: (keys: S3Keys, fetchedAt: MonotonicTime)?
 
     /// How long temporary keys are used before they are fetched again. Every source offers new keys at least five
     /// minutes before the old ones expire, so no clock has to be trusted.
@@ -39,8 +39,8 @@ final class S3Login {
             guard let id = login["AWS_ACCESS_KEY_ID"], let secret = login["AWS_SECRET_ACCESS_KEY"] else { continue }
             return S3Keys(id: id, secret: secret, token: login["AWS_SESSION_TOKEN"])
         }
-        let now = SystemClock.monotonicMilliseconds
-        if let temporary, now - temporary.fetchedMilliseconds < Self.renewalMilliseconds { return temporary.keys }
+        let now = SystemClock.monotonicTime
+        if let temporary, now - temporary.fetchedAt < Self.renewalMilliseconds { return temporary.keys }
         do {
             let keys = try fetch(profile)
             temporary = (keys, now)

@@ -9,7 +9,7 @@ final class TierWriter {
     private let segmentBytes: Int
     private let payloadBytesMax: Int
     private let output: PageBuffer
-    private var nextGrowthMilliseconds = Int64.min
+    private var nextGrowth = MonotonicTime.distantPast
 
     private static var retryMilliseconds: Int64 { 1000 }
 
@@ -67,14 +67,14 @@ final class TierWriter {
     /// is placed in it, so a full disk never fails a write.
     private func growIfNeeded() -> Bool {
         let (isNeeded, fileBytes) = tier.change { ($0.space.needsGrowth, $0.space.fileBytes) }
-        guard isNeeded, case let now = SystemClock.monotonicMilliseconds, now >= nextGrowthMilliseconds else {
+        guard isNeeded, case let now = SystemClock.monotonicTime, now >= nextGrowth else {
             return false
         }
         let leavesReserve = tier.file.space.map {
             $0.freeBytes - segmentBytes >= min(tier.configuration.reservedBytes, $0.totalBytes / 10)
         }
         let isGrown = leavesReserve != false && tier.file.extend(toBytes: fileBytes + segmentBytes)
-        if !isGrown { nextGrowthMilliseconds = now + Self.retryMilliseconds }
+        if !isGrown { nextGrowth = now + Self.retryMilliseconds }
         tier.change {
             $0.space.isGrowthRefused = !isGrown
             if isGrown { $0.space.noteGrown() }

@@ -33,7 +33,7 @@ public struct MemoryPressure {
 
     private enum State {
         case calm
-        case holding(untilMilliseconds: Int64)
+        case holding(until: MonotonicTime)
         /// Holding writes has not brought the resident memory below `residentBytes`, so only a further growth makes
         /// writes wait again.
         case short(residentBytes: Int)
@@ -48,7 +48,7 @@ public struct MemoryPressure {
     private var sparesData = true
     /// Lowers the ceiling further while the process keeps touching its limit, because each wait also delays the peers.
     private var marginBytes = 0
-    private var notedMilliseconds: Int64 = 0
+    private var notedAt: MonotonicTime = .zero
     public private(set) var ceilingBytes = Int.max / 2
 
     /// How long writes and merges wait. It is shorter than the silence after which a peer is suspected.
@@ -65,7 +65,7 @@ public struct MemoryPressure {
         }
     }
 
-    public mutating func note(_ reading: Reading, _ shares: MemoryShares, nowMilliseconds now: Int64) {
+    public mutating func note(_ reading: Reading, _ shares: MemoryShares, now: MonotonicTime) {
         let resident = reading.residentBytes
         let reserveBytes = shares.processBytes - shares.residentBytesMax
         let isFull = resident > shares.residentBytesMax + reserveBytes / 3
@@ -76,7 +76,7 @@ public struct MemoryPressure {
             if resident <= shares.residentBytesMax + reserveBytes / 8 { state = .short(residentBytes: resident) }
         case .short(let former) where resident <= former + reserveBytes / 8:
             state = .short(residentBytes: min(former, resident))
-        case .calm, .short: state = .holding(untilMilliseconds: now + Self.holdMilliseconds)
+        case .calm, .short: state = .holding(until: now + Self.holdMilliseconds)
         }
         // The overhead excludes reclaimable memory unless the shortage lasts. Eviction leaves holes at first, and
         // counting them as overhead would lower the ceiling further with each evicted key.
@@ -84,7 +84,7 @@ public struct MemoryPressure {
         let isLasting = if case .short = state { true } else { level == .full }
         if !isLasting { overheadBytes -= reading.reclaimableBytes }
         // The largest margin takes a minute to fade.
-        let passedMilliseconds = Int(min(max(now - exchange(&notedMilliseconds, with: now), 0), 1000))
+        let passedMilliseconds = Int(min(max(now - exchange(&notedAt, with: now), 0), 1000))
         let change = reading.wasOverLimit ? reserveBytes / 8 : -reserveBytes / 30_000 * passedMilliseconds
         marginBytes = min(max(marginBytes + change, 0), 2 * reserveBytes)
         let fittingBytes = shares.residentBytesMax - reserveBytes / 4 - marginBytes - max(overheadBytes, 0)

@@ -83,7 +83,7 @@ public struct ProcessInterface: Sendable {
     /// The current Unix time in microseconds, finer than the loop's cached time; 0 if unavailable.
     public var wallMicroseconds: @Sendable () -> Int64 = { 0 }
     /// The current time of the monotonic clock.
-    public var steadyMilliseconds: @Sendable () -> Int64 = { 0 }
+    public var monotonicTime: @Sendable () -> MonotonicTime = { .zero }
     /// The current time of the raw clock, which quotas use.
     public var rawMilliseconds: @Sendable () -> Int64 = { 0 }
     /// Validates a CONFIG SET or a reload of the file before it takes effect, given the new settings and the changed

@@ -1,4 +1,5 @@
 /// Decides when a snapshot is due: after the log has grown, and before the log fills the disk.
+import A2Base
 import A2Options
 
 public struct SnapshotSchedule {
@@ -15,7 +16,7 @@ public struct SnapshotSchedule {
     private var peakSinceAttemptBytes = 0
     /// The memory of the data when the last good snapshot ended, or when it was loaded.
     private var dataAtSnapshotBytes: Int?
-    private var attempt = (startUnixMilliseconds: Int64(0), seenMilliseconds: Int64(0))
+    private var attempt = (startUnixMilliseconds: Int64(0), seenAt: MonotonicTime.zero)
     private var saves: UInt64 = 0
 
     /// The delay after a failed snapshot, unless most data is deleted meanwhile.
@@ -26,9 +27,9 @@ public struct SnapshotSchedule {
     /// Decides whether a snapshot is due, and whether the disk is short of space. `logEnd` is the present end of the
     /// log, which is more recent than `report.logEnd`.
     public mutating func decide(
-        _ report: PersistenceReport, logEnd: UInt64, dataBytes: Int, settings: Settings, nowMilliseconds: Int64
+        _ report: PersistenceReport, logEnd: UInt64, dataBytes: Int, settings: Settings, now: MonotonicTime
     ) -> Decision {
-        follow(report, dataBytes: dataBytes, nowMilliseconds: nowMilliseconds)
+        follow(report, dataBytes: dataBytes, now: now)
         let segmentBytes = settings.integer(.logSegmentBytes)
         let grownBytes = Int(clamping: logEnd - min(report.snapshotStart, logEnd))
         let expectedBytes = expectedBytes(lastBytes: report.snapshotBytes, grownBytes: grownBytes, dataBytes: dataBytes)
@@ -38,7 +39,7 @@ public struct SnapshotSchedule {
         let neededBytes = 3 * segmentBytes + (report.isSaving ? 0 : expectedBytes + expectedBytes / 4)
         decision.isDiskPressed = report.diskIsFull || freeBytes < neededBytes
         let awaitsRetry =
-            report.lastSaveFailed && nowMilliseconds - attempt.seenMilliseconds < Self.retryMilliseconds
+            report.lastSaveFailed && now - attempt.seenAt < Self.retryMilliseconds
             && dataBytes >= peakSinceAttemptBytes / 2
         guard !report.isSaving, !awaitsRetry else { return decision }
         decision.isSnapshotDue = grownBytes > max(settings.integer(.snapshotAfterBytes), report.snapshotBytes)
@@ -54,12 +55,12 @@ public struct SnapshotSchedule {
         return decision
     }
 
-    private mutating func follow(_ report: PersistenceReport, dataBytes: Int, nowMilliseconds: Int64) {
+    private mutating func follow(_ report: PersistenceReport, dataBytes: Int, now: MonotonicTime) {
         if report.saveStartMilliseconds != attempt.startUnixMilliseconds {
-            attempt = (report.saveStartMilliseconds, nowMilliseconds)
+            attempt = (report.saveStartMilliseconds, now)
             peakSinceAttemptBytes = 0
         }
-        if report.isSaving { attempt.seenMilliseconds = nowMilliseconds }
+        if report.isSaving { attempt.seenAt = now }
         peakSinceAttemptBytes = max(peakSinceAttemptBytes, dataBytes)
         if exchange(&saves, with: report.saves) != report.saves || dataAtSnapshotBytes == nil {
             peakSinceSnapshotBytes = 0

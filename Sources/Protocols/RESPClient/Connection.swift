@@ -41,7 +41,7 @@ public final class Connection {
     ) throws(ClientError) {
         self.endpoint = endpoint
         self.isGivenUp = isGivenUp
-        let deadline = SystemClock.monotonicMilliseconds + Int64(timeoutMilliseconds)
+        let deadline = SystemClock.monotonicTime + Int64(timeoutMilliseconds)
         do { transport = try Transport(endpoint, replyBytesMax: replyBytesMax, heldBytesMax: heldBytesMax) } catch {
             throw ClientError(error, endpoint)
         }
@@ -92,7 +92,7 @@ public final class Connection {
     /// last confirmation. A nil timeout waits indefinitely.
     public func call(_ arguments: [[UInt8]], timeoutMilliseconds: Int? = 5000) throws(ClientError) -> ReplyValue {
         try send(arguments)
-        let deadline = timeoutMilliseconds.map { SystemClock.monotonicMilliseconds + Int64($0) }
+        let deadline = timeoutMilliseconds.map { SystemClock.monotonicTime + Int64($0) }
         var last = ReplyValue.null
         while sorter.awaited > 0 { last = try next(before: deadline) }
         return last
@@ -102,8 +102,8 @@ public final class Connection {
         try call(words.map { Array($0.utf8) }, timeoutMilliseconds: timeoutMilliseconds)
     }
 
-    /// The next reply, waiting for it until `deadline` (of `SystemClock.monotonicMilliseconds`).
-    public func next(before deadline: Int64?) throws(ClientError) -> ReplyValue {
+    /// The next reply, waiting for it until `deadline` (of `SystemClock.monotonicTime`).
+    public func next(before deadline: MonotonicTime?) throws(ClientError) -> ReplyValue {
         while true {
             if let reply = try receive() { return reply }
             try wait(until: deadline, timeout: "\(endpoint) did not answer in time")
@@ -115,7 +115,7 @@ public final class Connection {
     public func pipeline(
         _ commands: [[[UInt8]]], timeoutMilliseconds: Int? = 5000
     ) throws(ClientError) -> [ReplyValue] {
-        let deadline = timeoutMilliseconds.map { SystemClock.monotonicMilliseconds + Int64($0) }
+        let deadline = timeoutMilliseconds.map { SystemClock.monotonicTime + Int64($0) }
         for command in commands { append(command) }
         try flush()
         var replies: [ReplyValue] = []
@@ -129,12 +129,12 @@ public final class Connection {
     }
 
     /// Waits until the socket is readable, or writable if output is pending.
-    private func wait(until deadline: Int64?, timeout: @autoclosure () -> String) throws(ClientError) {
+    private func wait(until deadline: MonotonicTime?, timeout: @autoclosure () -> String) throws(ClientError) {
         if isGivenUp() {
             close()
             throw .interrupted
         }
-        let left = deadline.map { max($0 - SystemClock.monotonicMilliseconds, 0) }
+        let left = deadline.map { max($0 - SystemClock.monotonicTime, 0) }
         // Wait only briefly at a time, because a signal that arrives just after the `isGivenUp` check would not end the
         // wait.
         var interests = [transport.interest]

@@ -1,4 +1,5 @@
 /// Connection setup: protocol version, authentication, database and client name.
+import A2Base
 import A2Options
 import A2RESP
 
@@ -6,7 +7,7 @@ struct ConnectionSetup {
     let wanted: Connection.ProtocolVersion
     let clientName: String?
     let mayBeUnauthenticated: Bool
-    let deadline: Int64
+    let deadline: MonotonicTime
 
     func run(_ connection: Connection) throws(ClientError) {
         if wanted != .two, try hello(connection) {

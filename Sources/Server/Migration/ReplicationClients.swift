@@ -14,8 +14,8 @@ public final class ReplicationClient: Sendable {
     public let localAddress: String
     public let user: User
     public let name: [UInt8]
-    public let createdMilliseconds = SystemClock.monotonicMilliseconds
-    private let lastInput = Atomic<Int64>(SystemClock.monotonicMilliseconds)
+    public let createdAt = SystemClock.monotonicTime
+    private let lastInputMilliseconds = Atomic<Int64>(SystemClock.monotonicTime.milliseconds)
     private let killed = Atomic<Bool>(false)
 
     public init(id: UInt64, type: ClientType, socket: Int32, user: User, name: [UInt8] = []) {
@@ -27,10 +27,10 @@ public final class ReplicationClient: Sendable {
         localAddress = Socket.localAddress(socket)
     }
 
-    public var lastInputMilliseconds: Int64 { lastInput.load(ordering: .relaxed) }
-    var silentMilliseconds: Int64 { SystemClock.monotonicMilliseconds - lastInputMilliseconds }
+    public var lastInput: MonotonicTime { MonotonicTime(milliseconds: lastInputMilliseconds.load(ordering: .relaxed)) }
+    var silentMilliseconds: Int64 { SystemClock.monotonicTime - lastInput }
 
-    func noteInput() { lastInput.store(SystemClock.monotonicMilliseconds, ordering: .relaxed) }
+    func noteInput() { lastInputMilliseconds.store(SystemClock.monotonicTime.milliseconds, ordering: .relaxed) }
 
     /// Marks the link as killed. The link's own thread notices the mark and closes the socket.
     public func kill() { killed.store(true, ordering: .relaxed) }

@@ -3,15 +3,44 @@
 public struct Instant<Clock>: Comparable, Sendable {
     public var milliseconds: Int64
 
-    @inlinable public init(milliseconds: Int64) { self.milliseconds = milliseconds }
+    @_transparent public init(milliseconds: Int64) { self.milliseconds = milliseconds }
 
-    @inlinable public static func < (left: Self, right: Self) -> Bool { left.milliseconds < right.milliseconds }
+    /// The point from which the clock counts.
+    @_transparent public static var zero: Self { Self(milliseconds: 0) }
+    /// Earlier than every time. A difference from it overflows.
+    @_transparent public static var distantPast: Self { Self(milliseconds: .min) }
+    /// Earlier than every time that a clock shows, but near enough to take a difference from it.
+    @_transparent public static var longAgo: Self { Self(milliseconds: .min / 2) }
+    /// Later than every time. Adding to it overflows.
+    @_transparent public static var distantFuture: Self { Self(milliseconds: .max) }
+
+    // The operators are transparent, and none is left to `Comparable`, because simulations run in unoptimized builds.
+    @_transparent public static func == (left: Self, right: Self) -> Bool { left.milliseconds == right.milliseconds }
+    @_transparent public static func != (left: Self, right: Self) -> Bool { left.milliseconds != right.milliseconds }
+    @_transparent public static func < (left: Self, right: Self) -> Bool { left.milliseconds < right.milliseconds }
+    @_transparent public static func <= (left: Self, right: Self) -> Bool { left.milliseconds <= right.milliseconds }
+    @_transparent public static func > (left: Self, right: Self) -> Bool { left.milliseconds > right.milliseconds }
+    @_transparent public static func >= (left: Self, right: Self) -> Bool { left.milliseconds >= right.milliseconds }
 
     /// The milliseconds from `earlier` to `later`.
-    @inlinable public static func - (later: Self, earlier: Self) -> Int64 { later.milliseconds - earlier.milliseconds }
+    @_transparent public static func - (later: Self, earlier: Self) -> Int64 {
+        later.milliseconds - earlier.milliseconds
+    }
 
-    @inlinable public static func + (time: Self, milliseconds: Int64) -> Self {
+    @_transparent public static func + (time: Self, milliseconds: Int64) -> Self {
         Self(milliseconds: time.milliseconds + milliseconds)
+    }
+
+    @_transparent public static func - (time: Self, milliseconds: Int64) -> Self {
+        Self(milliseconds: time.milliseconds - milliseconds)
+    }
+
+    @_transparent public static func += (time: inout Self, milliseconds: Int64) { time.milliseconds += milliseconds }
+    @_transparent public static func -= (time: inout Self, milliseconds: Int64) { time.milliseconds -= milliseconds }
+
+    /// The first later time that is a multiple of the interval. This time must not be negative.
+    @inlinable public func nextMultiple(ofMilliseconds interval: Int64) -> Self {
+        Self(milliseconds: (milliseconds / interval + 1) * interval)
     }
 }
 

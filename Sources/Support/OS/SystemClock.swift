@@ -69,10 +69,7 @@ public enum SystemClock {
     public static var monotonicNanoseconds: Int64 { simulated?.monotonicNanoseconds ?? a2_monotonic_nanoseconds() }
 
     @inline(__always)
-    public static var monotonicMilliseconds: Int64 { monotonicNanoseconds / 1_000_000 }
-
-    @inline(__always)
-    public static var monotonicTime: MonotonicTime { MonotonicTime(milliseconds: monotonicMilliseconds) }
+    public static var monotonicTime: MonotonicTime { MonotonicTime(milliseconds: monotonicNanoseconds / 1_000_000) }
 
     /// A monotonic clock that NTP does not adjust. It drifts a little all the time, whereas the other one
     /// runs a twelfth faster or slower while a clock is slewed. The two count from different points.

@@ -100,11 +100,11 @@ public enum BackupMain {
         let first = try statuses()
         let time = first.map(shipped).max() ?? 0
         let intervalSeconds = first.compactMap { Int32($0.option(.backupLogSeconds)) }.max() ?? 0
-        let deadline = SystemClock.monotonicMilliseconds + 2000 * Int64(intervalSeconds) + 60_000
+        let deadline = SystemClock.monotonicTime + 2000 * Int64(intervalSeconds) + 60_000
         let progress = Progress(tool, "waiting for the next shipment")
         defer { progress.end() }
         while try statuses().contains(where: { shipped($0) < time }) {
-            guard SystemClock.monotonicMilliseconds < deadline else {
+            guard SystemClock.monotonicTime < deadline else {
                 throw ToolFailure.refused(
                     "the nodes have sent their backups, but no time is in all of them yet: see a2 backup list")
             }

@@ -13,7 +13,7 @@ final class Request: Sendable {
     /// The request may be sent again after its connection broke.
     let onlyReads: Bool
     /// On the monotonic clock.
-    let deadlineMilliseconds: Int64
+    let deadline: MonotonicTime
     /// Nil unless the request is a subscription, which lasts until it is cancelled. Called with nil once the node has
     /// confirmed the subscription, and then with each message.
     let listener: (@Sendable (Message?) -> Void)?
@@ -28,10 +28,10 @@ final class Request: Sendable {
         self.readMode = readMode
         self.onlyReads = onlyReads
         self.listener = listener
-        deadlineMilliseconds = SystemClock.monotonicMilliseconds + timeout.milliseconds
+        deadline = SystemClock.monotonicTime + timeout.milliseconds
     }
 
-    var millisecondsLeft: Int { Int(max(deadlineMilliseconds - SystemClock.monotonicMilliseconds, 0)) }
+    var millisecondsLeft: Int { Int(max(deadline - SystemClock.monotonicTime, 0)) }
 
     fileprivate func notify(_ waiting: CheckedContinuation<Outcome, Never>) { continuation.withLock { $0 = waiting } }
 

@@ -26,10 +26,10 @@ extension LoadWorker {
                 return false
             }
         }
-        let deadline = SystemClock.monotonicMilliseconds + Self.greetingMilliseconds
+        let deadline = SystemClock.monotonicTime + Self.greetingMilliseconds
         while openCount < connectionCount, !board.isStopped {
             _ = turnWithoutSending(milliseconds: 10)
-            if SystemClock.monotonicMilliseconds > deadline {
+            if SystemClock.monotonicTime > deadline {
                 board.fail(
                     ToolFailure(3, "the server does not answer: check its address, its TLS settings and its load"))
             }

@@ -146,8 +146,8 @@ extension String {
 public final class Progress {
     private let label: String
     private let isShown: Bool
-    private let started = SystemClock.monotonicMilliseconds
-    private var lastShown: Int64 = 0
+    private let started = SystemClock.monotonicTime
+    private var lastShown: MonotonicTime = .zero
     private var wasShown = false
 
     private static let patienceMilliseconds: Int64 = 2000
@@ -160,7 +160,7 @@ public final class Progress {
 
     public func show(_ text: @autoclosure () -> String) {
         guard isShown else { return }
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         guard now - started > Self.patienceMilliseconds, now - lastShown > Self.intervalMilliseconds else { return }
         lastShown = now
         wasShown = true

@@ -142,7 +142,7 @@ private final class TestedVoter {
             let voter = try TestedVoter()
             func play() throws {
                 for step in 0..<Int64(400) {
-                    voter.node.begin(nowMilliseconds: 20 * step)
+                    voter.node.begin(now: MonotonicTime(milliseconds: 20 * step))
                     if random.below(40) == 0 { try voter.takeOver() }
                     if random.below(40) == 0 { voter.node.steal(keyspace) }
                     try voter.receive(message(near: voter.log, &random))

@@ -134,7 +134,7 @@ import Testing
         node.take(.members([1, 2, 3].map { ClusterMember(node: $0, region: "r0") }))
         node.linkOpened(LinkEnd(node: 2, link: 1))
         for step in 0..<Int64(8) {
-            node.begin(nowMilliseconds: step * 300)
+            node.begin(now: MonotonicTime(milliseconds: step * 300))
             for message in Self.examples({ [0, 0, 1, 2, 3, 1 << 60 - 1][random.below(6)] }) where random.below(3) > 0 {
                 var bytes = encoded(message)
                 if random.below(3) == 0 { bytes[13 + random.below(bytes.count - 13)] = UInt8(random.below(256)) }

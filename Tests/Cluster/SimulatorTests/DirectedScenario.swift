@@ -54,7 +54,7 @@ struct DirectedScenario {
         let node = node(index)
         node.core.setClock(cluster.moment(index).unixMilliseconds)
         cluster.renewLease(index)
-        node.core.steadyMilliseconds = cluster.moment(index).monotonicMilliseconds
+        node.core.monotonicTime = cluster.moment(index).monotonic
         let reply = node.core.run(command.split(separator: " ").map { Array($0.utf8) })
         cluster.readOwnFrames(index, node)
         cluster.planTurn(index, in: 1)
@@ -67,7 +67,7 @@ struct DirectedScenario {
         let core = node(index).core
         let client = ScratchClient()
         core.setClock(cluster.moment(index).unixMilliseconds)
-        core.steadyMilliseconds = cluster.moment(index).monotonicMilliseconds
+        core.monotonicTime = cluster.moment(index).monotonic
         client.session.pointee.place = ClientAddress(loop: 0, slot: 0, client: 0)
         Transaction(words: words.map { Array($0.utf8) }).forEach {
             _ = core.executor.dispatch($0, $1, reply: client.reply, session: client.session)

@@ -1,4 +1,5 @@
 /// Libraries that come from a peer.
+import A2Base
 import A2Commands
 import A2Execution
 import A2NodeState
@@ -23,21 +24,21 @@ import Testing
         return [words[words.count - 3], words[words.count - 1]]
     }
 
-    private func tick(atMilliseconds now: Int64) -> Bool {
-        scenario.node(1).core.executor.refreshLibraries(steadyMilliseconds: now)
+    private func tick(at now: MonotonicTime) -> Bool {
+        scenario.node(1).core.executor.refreshLibraries(monotonicTime: now)
     }
 
     private func examine() -> Bool { scenario.node(1).core.executor.examineLibrary() }
 
     @Test("A loop's tick runs no text, and the script thread runs each once") func background() {
         for name in ["a", "b", "c"] { load(name) }
-        #expect(tick(atMilliseconds: 0))
+        #expect(tick(at: .zero))
         #expect(scenario.run(1, "FUNCTION DELETE c").leaves == ["OK"])
         #expect(counts == ["2", "0"])
         #expect([examine(), examine(), examine()] == [true, true, false])
         #expect(counts == ["2", "2"])
         scenario.run(1, "SCRIPT LOAD return(1)")
-        #expect(!tick(atMilliseconds: 100_000))
+        #expect(!tick(at: MonotonicTime(milliseconds: 100_000)))
     }
 
     @Test("A change of one library reads no other, on its node or on a peer") func costOfChanges() {
@@ -62,7 +63,7 @@ import Testing
         for change in changes {
             #expect(visits(of: change) < libraryCount / 2)
             scenario.pass(200)
-            #expect(visits { _ = tick(atMilliseconds: 0) } < libraryCount / 2)
+            #expect(visits { _ = tick(at: .zero) } < libraryCount / 2)
         }
         for node in 0..<2 {
             let replies = ["new", "l0", "l1"].flatMap { scenario.run(node, "FCALL \($0) 0").leaves }
@@ -81,10 +82,12 @@ import Testing
         load("small")
         #expect(scenario.run(1, "FCALL small 0") == .integer(1))
         #expect(scenario.run(1, "FCALL large 0").leaves.first?.contains("library large does not load") == true)
-        let retries = (0..<600).count { tick(atMilliseconds: $0 * 100) && examine() }
+        let retries = (0..<600).count { tick(at: MonotonicTime(milliseconds: $0 * 100)) && examine() }
         #expect(retries == 5)
         scenario.run(1, "CONFIG SET script-memory-max 16mb")
-        #expect(!tick(atMilliseconds: 60_000) && tick(atMilliseconds: 61_000) && examine())
+        #expect(
+            !tick(at: MonotonicTime(milliseconds: 60_000)) && tick(at: MonotonicTime(milliseconds: 61_000)) && examine()
+        )
         #expect(scenario.run(1, "FCALL large 0") == .integer(1))
     }
 }

@@ -8,7 +8,8 @@ import Testing
 @Suite struct RepairPlanTests {
     private static func need(_ partition: Int, _ link: Int, _ wanted: [Stamp] = [], due: Int64 = 0) -> RepairPlan.Need {
         RepairPlan.Need(
-            partition: partition, link: link, wanted: VersionVector(wanted), isOfOrigin: true, dueMilliseconds: due)
+            partition: partition, link: link, wanted: VersionVector(wanted), isOfOrigin: true,
+            due: MonotonicTime(milliseconds: due))
     }
 
     private static func stamp(_ tick: UInt64, _ node: UInt8 = 2) -> Stamp {
@@ -22,7 +23,8 @@ import Testing
             plan.insert(Self.need(3, 1, isFirst ? [] : [Self.stamp(9)]))
             plan.insert(Self.need(3, 1, isFirst ? [Self.stamp(9)] : []))
             let taken = plan.takeDue(
-                nowMilliseconds: 1, isOpen: { _ in true }, isCovered: { _ in true }, isAhead: { _ in false },
+                now: MonotonicTime(milliseconds: 1), isOpen: { _ in true }, isCovered: { _ in true },
+                isAhead: { _ in false },
                 isComing: { _ in false })
             #expect(taken.count == 1)
         }
@@ -35,19 +37,19 @@ import Testing
             for link in 1...2 { plan.insert(Self.need(partition, link, [Self.stamp(UInt64(partition + 1))])) }
         }
         plan.insert(Self.need(30, 1, due: 50))
-        func take(_ now: Int64) -> [(need: RepairPlan.Need, request: UInt64)] {
+        func take(_ now: MonotonicTime) -> [(need: RepairPlan.Need, request: UInt64)] {
             plan.takeDue(
-                nowMilliseconds: now, isOpen: { _ in true }, isCovered: { $0.partition < 5 }, isAhead: { _ in false },
-                isComing: { $0.partition == 19 && now < 1000 })
+                now: now, isOpen: { _ in true }, isCovered: { $0.partition < 5 }, isAhead: { _ in false },
+                isComing: { $0.partition == 19 && now < MonotonicTime(milliseconds: 1000) })
         }
-        let first = take(1)
+        let first = take(MonotonicTime(milliseconds: 1))
         #expect(first.count { $0.need.link == 1 } == 4 && first.count { $0.need.link == 2 } == 4)
         #expect(Set(first.map(\.need.partition)).count == 8 && first.allSatisfy { $0.need.partition >= 5 })
-        #expect(take(1).isEmpty)
+        #expect(take(MonotonicTime(milliseconds: 1)).isEmpty)
         #expect(first.allSatisfy { $0.need.partition != 19 })
-        #expect(plan.nextDueMilliseconds(after: 1) == 50)
+        #expect(plan.nextDue(after: MonotonicTime(milliseconds: 1)) == MonotonicTime(milliseconds: 50))
         #expect(plan.finish(request: first[0].request, link: 1) == first[0].need.partition)
-        #expect(take(1).count == 1)
+        #expect(take(MonotonicTime(milliseconds: 1)).count == 1)
         plan.removeAll(link: 1)
         #expect(!plan.isNeeded(link: 1, ofOrigin: false) && plan.isNeeded(link: 2, ofOrigin: true))
     }

@@ -1,4 +1,5 @@
 /// When the frames of a light load leave a node, for its own region and for others.
+import A2Base
 import A2Membership
 import Testing
 
@@ -19,7 +20,7 @@ import Testing
             pace.advance(tellableEnd: end, awaitedPosition: isAwaited ? end : 0, hasRemoteLinks: true, now)
             if pace.end > sent { pace.noteFramesSent(count: 1) }
             #expect(pace.end == end, "a write must reach its own region at once")
-            #expect(pace.remoteEnd == end || pace.nextMilliseconds(tellableEnd: end) <= time + 4)
+            #expect(pace.remoteEnd == end || pace.nextDue(tellableEnd: end) <= now.monotonic + 4)
             while delays.count < pace.remoteEnd { delays.append(time - written[delays.count]) }
         }
         return delays

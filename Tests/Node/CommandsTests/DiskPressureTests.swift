@@ -1,5 +1,6 @@
 /// A filling disk causes snapshots that free it, and a full one still admits removals.
 import A2Backlog
+import A2Base
 import A2NodeState
 import A2Options
 import Testing
@@ -15,7 +16,8 @@ import Testing
             report.segmentCount = 1 + log / 32
             report.diskSpace = DiskSpace(freeBytes: free << 20, totalBytes: 1 << 40, isLow: false)
             let decision = schedule.decide(
-                report, logEnd: UInt64(log << 20), dataBytes: data << 20, settings: Settings(), nowMilliseconds: 1000)
+                report, logEnd: UInt64(log << 20), dataBytes: data << 20, settings: Settings(),
+                now: MonotonicTime(milliseconds: 1000))
             return [decision.isDiskPressed, decision.isSnapshotDue]
         }
     }

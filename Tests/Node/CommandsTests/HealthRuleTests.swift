@@ -27,7 +27,9 @@ import Testing
     @Test("Only steady growth gives a forecast") func forecast() {
         func minutesLeft(_ free: (Int) -> Int) -> Int64? {
             var forecast = Forecast(of: .memory)
-            for minute in 0...20 { forecast.note(free: free(minute), nowMilliseconds: Int64(minute) * 60_000) }
+            for minute in 0...20 {
+                forecast.note(free: free(minute), now: MonotonicTime(milliseconds: Int64(minute) * 60_000))
+            }
             return forecast.shortage.map { $0.leftMilliseconds / 60_000 }
         }
         #expect(minutesLeft { 1000 - 10 * $0 } == 80)
@@ -40,7 +42,8 @@ import Testing
         func firstSecond(of resource: Forecast.Resource, _ used: (Int) -> Int) -> Int? {
             var forecast = Forecast(of: resource)
             return (0..<200).first { second in
-                forecast.note(free: 10_000 - used(max(second - 100, 0)), nowMilliseconds: Int64(second) * 1000)
+                forecast.note(
+                    free: 10_000 - used(max(second - 100, 0)), now: MonotonicTime(milliseconds: Int64(second) * 1000))
                 return forecast.shortage != nil
             }
         }
@@ -76,7 +79,8 @@ import Testing
             var symptom = Symptom(of: measure)
             let found = (0..<seconds).filter { second in
                 symptom.note(
-                    Symptom.Reading(value(second), elsewhere: elsewhere), nowMilliseconds: Int64(second) * 1000)
+                    Symptom.Reading(value(second), elsewhere: elsewhere),
+                    now: MonotonicTime(milliseconds: Int64(second) * 1000))
                 return symptom.change != nil
             }
             return found.first.map { $0...found[found.count - 1] }
@@ -157,8 +161,8 @@ import Testing
             ]
             var observed = rules.map { (finding($0, on: "eu"), $1) }
             for index in observed.indices { observed[index].0.sinceUnixMilliseconds = seconds }
-            let now = seconds * 1000
-            return history.update(holds ? observed : [], nowMilliseconds: now, unixMilliseconds: now).map {
+            let now = MonotonicTime(milliseconds: seconds * 1000)
+            return history.update(holds ? observed : [], now: now, unixMilliseconds: seconds * 1000).map {
                 "\($0.code) \($0.sinceUnixMilliseconds)"
             }
         }

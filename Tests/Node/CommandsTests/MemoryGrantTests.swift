@@ -47,7 +47,7 @@ import Testing
         reading.residentBytes = residentBytes
         reading.usedBytes = residentBytes - overheadBytes
         var pressure = MemoryPressure()
-        pressure.note(reading, settings.memoryShares, nowMilliseconds: 0)
+        pressure.note(reading, settings.memoryShares, now: .zero)
         harness.node.adopt(pressure, residentBytes: residentBytes, settings.memoryShares)
         return harness
     }

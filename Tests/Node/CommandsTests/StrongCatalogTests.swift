@@ -14,7 +14,7 @@ import Testing
         let harness: NodeHarness
         let keeper: CatalogKeeper
         var opened: [KeyspaceID] = []
-        private var now: Int64 = 0
+        private var now: MonotonicTime = .zero
 
         init(faults: StrongFaults = []) {
             harness = NodeHarness(databaseCount: Limits.storedDatabases, log: log)
@@ -98,14 +98,16 @@ import Testing
         let member = Member()
         member.create("s", prefix: "s:")
         member.run()
-        member.keeper.handle(.route(member.opened[0], VoterRoute()), now: 200)
-        member.keeper.submit(.recover(member.opened[0]), ticket: 2, now: 200)
-        member.keeper.step(&member.harness.executor, adoptedGeneration: .max, mayWrite: true, now: 200)
+        member.keeper.handle(.route(member.opened[0], VoterRoute()), now: MonotonicTime(milliseconds: 200))
+        member.keeper.submit(.recover(member.opened[0]), ticket: 2, now: MonotonicTime(milliseconds: 200))
+        member.keeper.step(
+            &member.harness.executor, adoptedGeneration: .max, mayWrite: true, now: MonotonicTime(milliseconds: 200))
         guard case .recover(_, let new, _)? = member.keeper.inputs.last else { return #expect(Bool(false)) }
         member.run()
-        member.keeper.handle(.recovered(new, .failed(damage: nil)), now: 400)
+        member.keeper.handle(.recovered(new, .failed(damage: nil)), now: MonotonicTime(milliseconds: 400))
         #expect(
-            member.keeper.isDue(now: 400) && member.keeper.takeAnswers().last?.reply.hasPrefix("-ERR") == true)
+            member.keeper.isDue(now: MonotonicTime(milliseconds: 400))
+                && member.keeper.takeAnswers().last?.reply.hasPrefix("-ERR") == true)
     }
 
     @Test("The wish of a silent creator stays while that is a member, and is dropped afterwards") func orphan() {

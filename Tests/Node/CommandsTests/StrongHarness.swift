@@ -17,7 +17,7 @@ final class StrongHarness {
         /// The replies so far, with line ends shown as spaces.
         var output = ""
         var isBlocked = false
-        var deadlineMilliseconds = Int64.max
+        var deadline = MonotonicTime.distantFuture
 
         init(_ id: UInt64) { scratch = ScratchClient(client: id) }
     }
@@ -48,7 +48,7 @@ final class StrongHarness {
     private(set) var owner = 0
     /// The voter that answers the reads which need no owner.
     var reader = 0 { didSet { announceRoute() } }
-    var steadyMilliseconds: Int64 = 1000
+    var monotonicTime = MonotonicTime(milliseconds: 1000)
     private var clients: [Client] = []
     private var epoch = 0
     /// When the last entry has reached the next owner.
@@ -86,8 +86,8 @@ final class StrongHarness {
 
     private func now(at voter: Int) -> Moment {
         Moment(
-            unixMilliseconds: 1_800_000_000_000 + steadyMilliseconds + voters[voter].clockOffsetMilliseconds,
-            monotonicMilliseconds: steadyMilliseconds)
+            unixMilliseconds: 1_800_000_000_000 + monotonicTime.milliseconds + voters[voter].clockOffsetMilliseconds,
+            monotonicMilliseconds: monotonicTime.milliseconds)
     }
 
     // MARK: The protocol's part
@@ -128,7 +128,7 @@ final class StrongHarness {
         route.owner = hasOwner ? UInt8(owner + 1) : nil
         route.epoch = epoch
         route.nearest = UInt8(reader + 1)
-        destination.handle(.route(Self.id, route), now: steadyMilliseconds)
+        destination.handle(.route(Self.id, route), now: monotonicTime)
         collectFromOrigin()
     }
 
@@ -171,7 +171,7 @@ final class StrongHarness {
     func deliverReplies() {
         for message in exchange(&replies, with: []) {
             destination.handle(
-                .received(message.bytes, from: LinkEnd(node: UInt8(owner + 1))), now: steadyMilliseconds)
+                .received(message.bytes, from: LinkEnd(node: UInt8(owner + 1))), now: monotonicTime)
         }
         collectFromOrigin()
     }
@@ -185,11 +185,11 @@ final class StrongHarness {
 
     /// Lets time pass at the origin.
     func pass(milliseconds: Int64) {
-        steadyMilliseconds += milliseconds
-        for client in clients where client.isBlocked && client.deadlineMilliseconds <= steadyMilliseconds {
-            remoteSession.unblock(client.scratch.session.pointee.id, .timeout, now: steadyMilliseconds)
+        monotonicTime += milliseconds
+        for client in clients where client.isBlocked && client.deadline <= monotonicTime {
+            remoteSession.unblock(client.scratch.session.pointee.id, .timeout, now: monotonicTime)
         }
-        destination.tick(now: steadyMilliseconds)
+        destination.tick(now: monotonicTime)
         collectFromOrigin()
     }
 
@@ -201,7 +201,7 @@ final class StrongHarness {
     }
 
     func disconnect(_ client: Client) {
-        remoteSession.forget(client.scratch.session.pointee.id, now: steadyMilliseconds)
+        remoteSession.forget(client.scratch.session.pointee.id, now: monotonicTime)
         collectFromOrigin()
     }
 
@@ -224,7 +224,7 @@ final class StrongHarness {
                 }
             }
         }
-        if remoteSession.isBatchOpen { remoteSession.send(from: (session, reply), now: steadyMilliseconds) }
+        if remoteSession.isBatchOpen { remoteSession.send(from: (session, reply), now: monotonicTime) }
         client.output += Self.shown(reply.pointee.takeAll())
         collectFromOrigin()
     }
@@ -245,15 +245,15 @@ final class StrongHarness {
     }
 
     private func collectFromOrigin() {
-        for (address, event) in remoteSession.takeEvents(now: steadyMilliseconds) {
+        for (address, event) in remoteSession.takeEvents(now: monotonicTime) {
             let client = clients[Int(address.client) - 1]
             switch event {
-            case .blocked(let untilMilliseconds):
+            case .blocked(let until):
                 client.isBlocked = true
-                client.deadlineMilliseconds = untilMilliseconds
+                client.deadline = until
             case .progressed(let output):
                 client.output += Self.shown(output)
-                _ = remoteSession.resume(address.client, now: steadyMilliseconds)
+                _ = remoteSession.resume(address.client, now: monotonicTime)
             case .completed(let batch, let output):
                 batch.update(&client.scratch.session.pointee)
                 let gathered = client.scratch.session.pointee.strong.gathered.take() ?? []

@@ -81,7 +81,7 @@ import Testing
         for step in 1...1200 {
             world.pass(milliseconds: Int64(workload.random.below(12)))
             let line = workload.pipeline()
-            history.append("\(world.steadyMilliseconds) \(line) => \(try world.run(client, line))")
+            history.append("\(world.monotonicTime.milliseconds) \(line) => \(try world.run(client, line))")
             let voter = workload.random.below(3)
             if voter != world.owner { try world.catchUp(voter) }
             world.step(voter)

@@ -40,7 +40,8 @@ import Testing
             report.held = .all
             for stage in [ConversionReport.Stage.new, .caughtUp, .done] {
                 report.stage = stage
-                world.destination.start(report.call(to: StrongHarness.id), now: world.steadyMilliseconds) { _ in }
+                world.destination.start(report.call(to: StrongHarness.id), now: world.monotonicTime) { _ in
+                }
                 world.pass(milliseconds: 0)
                 try world.settle()
             }
@@ -131,7 +132,7 @@ import Testing
             _ = try world.run(client, "SET lock a PX 5")
             world.pass(milliseconds: 8)
             let first = try world.run(client, "EXISTS lock")
-            world.lastEntry = RawTime(milliseconds: world.steadyMilliseconds)
+            world.lastEntry = RawTime(milliseconds: world.monotonicTime.milliseconds)
             try world.makeOwner(1)
             return "\(try first == ":1" || world.run(client, "EXISTS lock") == ":0")"
         }
@@ -273,7 +274,7 @@ import Testing
         let world = try StrongHarness()
         let client = world.connect()
         world.start(client, "INCR n;INCR n")
-        if isExpelled { world.remoteSession.expel(1, now: world.steadyMilliseconds) }
+        if isExpelled { world.remoteSession.expel(1, now: world.monotonicTime) }
         world.pass(milliseconds: isExpelled ? 0 : 5000)
         #expect(try world.finish(client).hasPrefix(isExpelled ? "-TRYAGAIN" : "-UNCERTAIN"))
         #expect(try world.run(world.connect(), "EXISTS n") == ":0")

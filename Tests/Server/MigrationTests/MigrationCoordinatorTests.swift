@@ -1,4 +1,5 @@
 /// `MigrationCoordinator` against a model of both sides, with a fault at every step. `SwitchTests` has whole nodes.
+import A2Base
 import A2NodeState
 import Testing
 
@@ -44,7 +45,7 @@ import Testing
             var coordinator = MigrationCoordinator(faults: [])
             var model = Model(phase: goesBack ? .returning : .forwarding, isSourceOpen: !goesBack)
             if !goesBack { model.request = .switchOver(isForced: false, pauseMilliseconds: 1000, comparedKeys: []) }
-            var now: Int64 = 0
+            var now: MonotonicTime = .zero
             for step in 0..<60 {
                 guard let phase = model.phase else { break }
                 let action = coordinator.next(

@@ -9,26 +9,30 @@ import Testing
 @Suite struct OperationsTests {
     @Test("A loop is stalled when it has not turned for longer than a quiet loop takes")
     func loopWatch() {
-        var watch = LoopWatch(loopCount: 2, nowMilliseconds: 1000)
-        #expect(watch.look([0, 0], nowMilliseconds: 1000 + LoopWatch.toleranceMilliseconds).isEmpty)
-        #expect(watch.look([1, 0], nowMilliseconds: 2000) == [1])
+        var watch = LoopWatch(loopCount: 2, now: MonotonicTime(milliseconds: 1000))
+        #expect(watch.look([0, 0], now: MonotonicTime(milliseconds: 1000) + LoopWatch.toleranceMilliseconds).isEmpty)
+        #expect(watch.look([1, 0], now: MonotonicTime(milliseconds: 2000)) == [1])
         #expect(watch.isStalled)
-        #expect(watch.look([1, 1], nowMilliseconds: 2300).isEmpty && !watch.isStalled)
-        #expect(watch.look([1, 1], nowMilliseconds: 2600) == [0])
-        #expect(watch.look([2, 1], nowMilliseconds: 9000) == [1])
-        #expect(watch.look([2, 1], excusing: [1], nowMilliseconds: 10_000) == [0])
+        #expect(watch.look([1, 1], now: MonotonicTime(milliseconds: 2300)).isEmpty && !watch.isStalled)
+        #expect(watch.look([1, 1], now: MonotonicTime(milliseconds: 2600)) == [0])
+        #expect(watch.look([2, 1], now: MonotonicTime(milliseconds: 9000)) == [1])
+        #expect(watch.look([2, 1], excusing: [1], now: MonotonicTime(milliseconds: 10_000)) == [0])
     }
 
     @Test("A frequent event is logged at once, then once an interval with how many were suppressed")
     func limiter() {
         var limiter = LogLimiter(intervalMilliseconds: 100)
-        #expect(limiter.note(nowMilliseconds: 5) == 0)
-        #expect(limiter.note(nowMilliseconds: 6) == nil && limiter.note(nowMilliseconds: 104) == nil)
-        #expect(limiter.due(nowMilliseconds: 104) == 0)
-        #expect(limiter.note(nowMilliseconds: 105) == 2)
-        #expect(limiter.note(nowMilliseconds: 106) == nil)
-        #expect(limiter.due(nowMilliseconds: 205) == 1 && limiter.due(nowMilliseconds: 305) == 0)
-        #expect(limiter.note(nowMilliseconds: 305) == 0)
+        #expect(limiter.note(now: MonotonicTime(milliseconds: 5)) == 0)
+        #expect(
+            limiter.note(now: MonotonicTime(milliseconds: 6)) == nil
+                && limiter.note(now: MonotonicTime(milliseconds: 104)) == nil)
+        #expect(limiter.due(now: MonotonicTime(milliseconds: 104)) == 0)
+        #expect(limiter.note(now: MonotonicTime(milliseconds: 105)) == 2)
+        #expect(limiter.note(now: MonotonicTime(milliseconds: 106)) == nil)
+        #expect(
+            limiter.due(now: MonotonicTime(milliseconds: 205)) == 1
+                && limiter.due(now: MonotonicTime(milliseconds: 305)) == 0)
+        #expect(limiter.note(now: MonotonicTime(milliseconds: 305)) == 0)
     }
 
     @Test("Exposed is what others reach and no password guards")

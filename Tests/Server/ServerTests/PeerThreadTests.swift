@@ -184,13 +184,13 @@ import Testing
         let node = try PeerNode()
         let (peer, link) = try node.connect()
         node.script.with { $0.delayMilliseconds = 300 }
-        let start = SystemClock.monotonicMilliseconds
+        let start = SystemClock.monotonicTime
         peer.send(text("one"))
         #expect(poll(forSeconds: 40) { node.shared.peers.inputBytes.load(ordering: .relaxed) == 3 })
         node.script.with { $0.delayMilliseconds = 0 }
         peer.send(text("two"))
         #expect(poll(forSeconds: 40) { node.script.received(link) == text("onetwo") })
-        #expect(node.script.with { $0.moments[link] ?? 0 } - start >= 300)
+        #expect(node.script.with { $0.moments[link] ?? .zero } - start >= 300)
         peer.send(text("three"))
         #expect(poll(forSeconds: 40) { node.script.received(link) == text("onetwothree") })
         // Bytes sent before a close are delivered before the close is.

@@ -18,16 +18,16 @@ import Testing
             UnsafeMutablePointer(
                 allocating: ClientConnection(
                     descriptor: ClientConnection.noSocket, session: Session(id: $0, isAuthenticated: true), address: "",
-                    localAddress: "", nowMilliseconds: 0))
+                    localAddress: "", now: .zero))
         }
         for connection in connections { table.insert(connection) }
-        var expected: [Int: Int64] = [:]
-        for now in 0..<Int64(500) {
-            scheduler.nowMilliseconds = now
+        var expected: [Int: MonotonicTime] = [:]
+        for now in (0..<500).map(MonotonicTime.init(milliseconds:)) {
+            scheduler.now = now
             let connection = connections[random.below(connections.count)]
             expected[connection.slot] = random.below(4) == 0 ? nil : now + Int64(random.below(60))
             if let until = expected[connection.slot] {
-                scheduler.suspend(connection, for: .admission(.pause), untilMilliseconds: until)
+                scheduler.suspend(connection, for: .admission(.pause), until: until)
             } else {
                 scheduler.remove(connection)
             }
@@ -37,7 +37,7 @@ import Testing
             }
             let blockedCount = counters.blockedClients.load(ordering: .relaxed)
             #expect(blockedCount == expected.count)
-            #expect(scheduler.nextDeadlineMilliseconds == (expected.values.min() ?? .max))
+            #expect(scheduler.nextDeadline == (expected.values.min() ?? .distantFuture))
             #expect(scheduler.slots(awaiting: .admissionChanged).sorted() == expected.keys.sorted())
         }
         for slot in connections.indices { table.remove(slot) }

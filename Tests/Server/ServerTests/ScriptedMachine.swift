@@ -14,7 +14,7 @@ final class Script: Sendable {
     struct State: Sendable {
         var events: [String] = []
         var received: [Int: [UInt8]] = [:]
-        var moments: [Int: Int64] = [:]
+        var moments: [Int: MonotonicTime] = [:]
         var actions: [PeerAction] = []
         var toSend: [(link: Int, bytes: [UInt8])] = []
         var openLinks: [Int] = []
@@ -104,7 +104,7 @@ struct ScriptedMachine: PeerMachine, ~Copyable {
         script.with {
             $0.received[link, default: []] += new
             if new == Array("member".utf8) { $0.provedLinks.append(link) }
-            $0.moments[link] = now.monotonicMilliseconds
+            $0.moments[link] = now.monotonic
         }
     }
 
@@ -122,7 +122,7 @@ struct ScriptedMachine: PeerMachine, ~Copyable {
         for output in outputs.values { output.pointee.append("bye") }
     }
 
-    mutating func turn(_ now: Moment) -> Int64 {
+    mutating func turn(_ now: Moment) -> MonotonicTime {
         let sending = script.with { state in
             state.turns += 1
             defer { state.toSend.removeAll() }
@@ -136,7 +136,7 @@ struct ScriptedMachine: PeerMachine, ~Copyable {
         for (node, position) in acknowledged { acknowledgements.note(.applied, node: node, upTo: position) }
         let pending = outputs.mapValues { $0.pointee.count }
         script.with { $0.pending = pending }
-        return script.with { $0.isEager } ? now.monotonicMilliseconds : .max
+        return script.with { $0.isEager } ? now.monotonic : .distantFuture
     }
 
     func output(link: Int) -> UnsafeMutablePointer<ByteBuffer>? { outputs[link] }

@@ -1,4 +1,5 @@
 /// When a node warns of a slow disk, and how its clock lease adapts to one.
+import A2Base
 import Testing
 
 @testable import A2Server
@@ -10,7 +11,8 @@ import Testing
         let heldSeconds: Set<Int64> = [0, 1, 3, 4, 5, 10, 11, 12]
         var changes: [Int64: SlowDiskAlarm.Change] = [:]
         for second: Int64 in 0..<60 {
-            changes[second] = alarm.note(areWritesHeld: heldSeconds.contains(second), nowMilliseconds: second * 1000)
+            changes[second] = alarm.note(
+                areWritesHeld: heldSeconds.contains(second), now: MonotonicTime(milliseconds: second * 1000))
         }
         #expect(changes == [5: .slowed, 27: .recovered])
     }

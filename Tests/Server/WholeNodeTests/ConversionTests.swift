@@ -363,8 +363,8 @@ extension SimulatedCluster {
             var report = ConversionReport(ConversionOrder())
             report.order.attempt = state.attempt
             report.stage = .done
-            _ = coordinator.take(report, from: 1, number: 1, state: &state, now: 0)
-            coordinator.review(&state, owner: 1, knownMembers: [1], now: 0)
+            _ = coordinator.take(report, from: 1, number: 1, state: &state, now: .zero)
+            coordinator.review(&state, owner: 1, knownMembers: [1], now: .zero)
             #expect(!state.isUnderWay && state.failure.isEmpty == !faults.isEmpty)
         }
     }
@@ -388,7 +388,7 @@ extension SimulatedCluster {
         var state = ConversionState()
         state.phase = .copying
         state.copiers = Array(repeating: 1, count: Slots.partitionCount)
-        _ = coordinator.take(ConversionReport(ConversionOrder()), from: 1, number: 1, state: &state, now: 0)
+        _ = coordinator.take(ConversionReport(ConversionOrder()), from: 1, number: 1, state: &state, now: .zero)
         #expect(state.phase == (faults.isEmpty ? .returned : .copying))
     }
 
@@ -424,8 +424,8 @@ extension SimulatedCluster {
             report.order.attempt = rule == .ignoresAttempt ? 1 : 2
             report.members = rule == .ignoresJoiners ? [1, 2] : [1]
             report.stage = .done
-            _ = coordinator.take(report, from: 1, number: 1, state: &state, now: 0)
-            coordinator.review(&state, owner: 1, knownMembers: [1], now: 0)
+            _ = coordinator.take(report, from: 1, number: 1, state: &state, now: .zero)
+            coordinator.review(&state, owner: 1, knownMembers: [1], now: .zero)
             #expect(state.phase == (faults.isEmpty ? .frozen : .returned))
         }
     }

@@ -2,6 +2,7 @@
 /// that have none of these faults.
 ///
 /// Each seed gets a process, because a killed node leaks its heap, and so that a trap is reported with its seed.
+import A2Base
 import A2OS
 import A2Simulator
 import A2TestSupport
@@ -19,7 +20,7 @@ private struct SeedReport: Codable {
 @Suite(.needsDebugBuild) struct WholeNodeSoakTests {
     @Test("Whole nodes keep the guarantees for as long as asked", .enabled(if: Search.seconds != nil))
     func soak() async throws {
-        let end = SystemClock.monotonicMilliseconds + Int64((Search.seconds ?? 0) * 1000)
+        let end = SystemClock.monotonicTime + Int64((Search.seconds ?? 0) * 1000)
         let first = Search.seed ?? 1000
         var next = first
         var reached: Set<String> = []
@@ -30,7 +31,7 @@ private struct SeedReport: Codable {
         let names = TestEnvironment.variable("A2_SIM_FAULTS")?.split(separator: ",")
         let wanted = Fault.allCases.filter { names?.contains("\($0)"[...]) ?? true }
         try #require(wanted.count == names?.count ?? wanted.count, "A2_SIM_FAULTS must name cases of Fault")
-        while SystemClock.monotonicMilliseconds < end {
+        while SystemClock.monotonicTime < end {
             while !wanted.contains(where: Scenario(randomFrom: next).has) { next += 1 }
             judgedCount += 1
             let result = await #expect(

@@ -46,7 +46,9 @@ public final class VotingMachine {
     }
 
     public var isUp: Bool { consensus != nil }
-    public var monotonicMilliseconds: Int64 { ((clockStoppedAt ?? world.now) - clockLagMicroseconds) / 1000 }
+    public var monotonicTime: MonotonicTime {
+        MonotonicTime(milliseconds: ((clockStoppedAt ?? world.now) - clockLagMicroseconds) / 1000)
+    }
 
     public func status(_ keyspace: KeyspaceID) -> KeyspaceStatus? {
         consensus?.statuses.first { $0.keyspace == keyspace }
@@ -77,7 +79,7 @@ public final class VotingMachine {
     /// Gives the protocol an input. The inputs of one instant share a turn.
     func drive(_ body: (ConsensusNode) -> Void) {
         guard let consensus else { return }
-        consensus.begin(nowMilliseconds: monotonicMilliseconds)
+        consensus.begin(now: monotonicTime)
         body(consensus)
         guard !exchange(&isTurnDue, with: true) else { return }
         after(0) { [unowned self] in finishTurn() }
@@ -86,7 +88,7 @@ public final class VotingMachine {
     private func finishTurn() {
         guard let consensus else { return }
         isTurnDue = false
-        consensus.begin(nowMilliseconds: monotonicMilliseconds)
+        consensus.begin(now: monotonicTime)
         let (output, deadline) = consensus.finish()
         for request in output.diskRequests { submit(request) }
         world.judge.observe(self, output)
@@ -99,7 +101,7 @@ public final class VotingMachine {
                 for event in output.events { world.deliver(event, at: self) }
             }
         }
-        let due = world.now + max(deadline - monotonicMilliseconds, 1) * 1000
+        let due = world.now + max(deadline - monotonicTime, 1) * 1000
         guard due < timerMicroseconds else { return }
         timerMicroseconds = due
         after(due - world.now) { [unowned self] in

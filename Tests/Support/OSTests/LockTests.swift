@@ -1,4 +1,5 @@
 /// The lock: no increment lost, no sleeper forgotten.
+import A2Base
 import A2OS
 import Synchronization
 import Testing
@@ -52,8 +53,8 @@ private final class Guarded: @unchecked Sendable {
             }
         }
         // Long enough for all three to stop spinning and sleep in the kernel; a lost wake-up hangs the joins.
-        let start = SystemClock.monotonicMilliseconds
-        while waiting.load(ordering: .relaxed) < 3 || SystemClock.monotonicMilliseconds - start < 50 {}
+        let start = SystemClock.monotonicTime
+        while waiting.load(ordering: .relaxed) < 3 || SystemClock.monotonicTime - start < 50 {}
         guarded.locks[0].unlock()
         for thread in threads { thread.join() }
         #expect(guarded.counts[0] == 3)

@@ -7,8 +7,8 @@ import Testing
 @Suite struct SocketTests {
     /// Waits until the poller reports `token`, at most ten seconds. A signal ends a single wait early, with no events.
     private func wait(_ poller: borrowing Poller, for token: UInt64) -> PollEvent? {
-        let deadline = SystemClock.monotonicMilliseconds + 10_000
-        while SystemClock.monotonicMilliseconds < deadline {
+        let deadline = SystemClock.monotonicTime + 10_000
+        while SystemClock.monotonicTime < deadline {
             let count = poller.wait(timeoutMilliseconds: 1000)
             for index in 0..<count where poller[index].token == token { return poller[index] }
         }

@@ -1,4 +1,5 @@
 /// The rules by which `a2 bench chaos` judges data, and the whole tool on real nodes. Faults run in .ci/nightly.
+import A2Base
 import A2RESP
 import A2TestSupport
 import Testing
@@ -32,7 +33,7 @@ import Testing
         var ledger = ChaosLedger()
         let window = Int64(ChaosLedger.rateSeconds) * 1000
         for (start, end) in [(0, 5), (10, window), (20, 25), (window - 9, window - 1), (2 * window, 2 * window)] {
-            ledger.admissions.append(ChaosLedger.Admission(startMilliseconds: start, endMilliseconds: end))
+            ledger.admissions.append(ChaosLedger.Admission(start: .zero + start, end: .zero + end))
         }
         #expect(ledger.mostAdmittedInWindow == 3)
     }

@@ -31,7 +31,7 @@ final class VoterLog {
     /// The state after each write that has been requested and not yet synced.
     private var unsynced: [(lastIndex: Int, promised: Ballot)] = []
     /// When `unsynced` last went from empty to non-empty; used to detect a stalled disk.
-    private var unsyncedSinceMilliseconds: Int64 = 0
+    private var unsyncedSince: MonotonicTime = .zero
     private var writtenCommit: Int
 
     init(_ keyspace: KeyspaceID, _ stored: StoredVoter, first: Configuration, _ context: ProtocolContext) {
@@ -55,7 +55,7 @@ final class VoterLog {
     var isSynced: Bool { changes.isEmpty && unsynced.isEmpty }
     var isDiskStalled: Bool {
         !unsynced.isEmpty && !isDiskFull
-            && context.now - max(unsyncedSinceMilliseconds, context.diskProgressMilliseconds) > 2
+            && context.now - max(unsyncedSince, context.lastDiskProgress) > 2
                 * context.settings.electionMilliseconds
     }
     /// Whether this node must neither take nor apply entries. The only voter is exempt, since it refuses the writes
@@ -209,7 +209,7 @@ final class VoterLog {
         }
         guard !changes.isEmpty else { return }
         noteCommit()
-        if unsynced.isEmpty { unsyncedSinceMilliseconds = context.now }
+        if unsynced.isEmpty { unsyncedSince = context.now }
         unsynced.append((last.index, promised))
         context.output.diskRequests.append(DiskRequest(keyspace, .write(exchange(&changes, with: []))))
     }
@@ -224,7 +224,7 @@ final class VoterLog {
         guard invariant(unsynced.indices.contains(writeCount - 1), "a sync of unrequested writes") else { return }
         (durableIndex, durablePromise) = unsynced[writeCount - 1]
         unsynced.removeFirst(writeCount)
-        context.diskProgressMilliseconds = context.now
+        context.lastDiskProgress = context.now
         if isDiskFull { probe("a voter's full disk has room again") }
         isDiskFull = false
     }

@@ -19,15 +19,15 @@ final class Candidacy {
     private var invited: [UInt8] = []
     /// The voter whose log this candidate adopts. Nil until the promises form a quorum.
     private var best: Source?
-    private var fetchedMilliseconds: Int64 = 0
+    private var fetchedAt: MonotonicTime = .zero
     /// When the election last made progress. Its timeout runs from then.
-    private(set) var progressMilliseconds: Int64
+    private(set) var lastProgress: MonotonicTime
 
     /// The caller must already have promised the new ballot in `log`; the candidacy runs under `log.promised`.
     init(_ log: VoterLog) {
         self.log = log
         ballot = log.promised
-        progressMilliseconds = log.context.now
+        lastProgress = log.context.now
         invariant(ballot.voter == log.id && ballot > log.last.ballot, "a candidate's ballot is foreign or used")
     }
 
@@ -36,7 +36,7 @@ final class Candidacy {
     /// Sends Prepare once the ballot is durable, so that no restart can use it a second time.
     func startIfDurable() {
         guard promises.isEmpty, log.isSynced else { return }
-        progressMilliseconds = context.now
+        lastProgress = context.now
         take(LogPromise(voter: log.id, last: log.last, configuration: log.configuration), from: context.node)
     }
 
@@ -44,7 +44,7 @@ final class Candidacy {
     /// another election.
     func tick() {
         for node in invited { log.send(.prepare(ballot), to: node) }
-        if let best, context.now - fetchedMilliseconds > context.patienceMilliseconds(best.node) / 2 { fetch() }
+        if let best, context.now - fetchedAt > context.patienceMilliseconds(best.node) / 2 { fetch() }
     }
 
     func take(_ promise: LogPromise, from node: UInt8) {
@@ -62,7 +62,7 @@ final class Candidacy {
         if promises.contains(where: { $0.promise.last > best.promise.last }) {
             probe("a candidate passes over a better log")
         }
-        progressMilliseconds = context.now
+        lastProgress = context.now
         fetch()
         if context.faults.contains(.fillsSlots) { keepSlotsOfOlderLog() }
     }
@@ -100,7 +100,7 @@ final class Candidacy {
         guard let best, !hasWon,
             let previous = log.outline.position(at: min(log.last.index, best.promise.last.index))
         else { return }
-        fetchedMilliseconds = context.now
+        fetchedAt = context.now
         log.send(.fetch(ballot, previous: previous, commit: log.commit), to: best.node)
     }
 
@@ -117,8 +117,8 @@ final class Candidacy {
     /// Restarts the timeouts. Call when entries, part of a large message, or a piece of a snapshot have come from the
     /// voter with the best log.
     func noteProgress() {
-        progressMilliseconds = context.now
-        fetchedMilliseconds = context.now
+        lastProgress = context.now
+        fetchedAt = context.now
     }
 
     private func keepSlotsOfOlderLog() {

@@ -24,7 +24,7 @@ public final class ConsensusNode {
     private var reachableNodes: [UInt8] = []
     private var unixMilliseconds: Int64 = 0
     private var tickCount = 0
-    private var balanceDueMilliseconds = Int64.min
+    private var balanceDue = MonotonicTime.distantPast
     private var openings: [KeyspaceID: Opening] = [:]
     private var labels: [KeyspaceID: [UInt8]] = [:]
     /// The openings that wait while the right to vote is withheld.
@@ -33,10 +33,10 @@ public final class ConsensusNode {
     /// only once.
     private var ownFolders: Set<KeyspaceID> = []
     private var recoveries: [KeyspaceID: RecoveryOutcome] = [:]
-    private var tickDueMilliseconds = Int64.min
-    private var pingDueMilliseconds = Int64.min
+    private var tickDue = MonotonicTime.distantPast
+    private var pingDue = MonotonicTime.distantPast
     /// By node, when `noteProgress` last reached the participants.
-    private var progressMilliseconds: [UInt8: Int64] = [:]
+    private var lastProgress: [UInt8: MonotonicTime] = [:]
 
     private static let roundTripMillisecondsMax: Int64 = 1250
 
@@ -80,9 +80,9 @@ public final class ConsensusNode {
 
     // MARK: Turns
 
-    /// Starts a turn at the given time. `nowMilliseconds` is monotonic and not negative.
-    public func begin(nowMilliseconds: Int64, unixMilliseconds: Int64 = 0) {
-        context.now = nowMilliseconds
+    /// Starts a turn at the given time, which is not negative.
+    public func begin(now: MonotonicTime, unixMilliseconds: Int64 = 0) {
+        context.now = now
         self.unixMilliseconds = max(unixMilliseconds, 0)
     }
 
@@ -104,21 +104,21 @@ public final class ConsensusNode {
     }
 
     /// Returns the turn's effects, and the time at which the next turn is due without any input.
-    public func finish() -> (output: ConsensusOutput, deadlineMilliseconds: Int64) {
+    public func finish() -> (output: ConsensusOutput, deadline: MonotonicTime) {
         let now = context.now
         for (node, _) in context.output.rejections {
             if let link = context.links[Int(node)] { context.output.abandonedLinks.append(link.end) }
             linkClosed(node)
         }
-        if now >= pingDueMilliseconds {
-            pingDueMilliseconds = now + context.settings.reportMilliseconds
-            for node in context.linkedNodes { context.send(.ping(sentMilliseconds: now), to: node) }
+        if now >= pingDue {
+            pingDue = now + context.settings.reportMilliseconds
+            for node in context.linkedNodes { context.send(.ping(sentMilliseconds: now.milliseconds), to: node) }
         }
-        let isTick = now >= tickDueMilliseconds
+        let isTick = now >= tickDue
         if isTick { tick() }
-        var deadline = tickDueMilliseconds
+        var deadline = tickDue
         active.removeAll { participant in
-            if isTick || participant.needsFlush || now >= participant.deadlineMilliseconds {
+            if isTick || participant.needsFlush || now >= participant.deadline {
                 participant.flush()
                 #if DEBUG
                     if Invariants.isObserved { participant.checkInvariants() }
@@ -128,7 +128,7 @@ public final class ConsensusNode {
                     return true
                 }
             }
-            deadline = min(deadline, participant.deadlineMilliseconds)
+            deadline = min(deadline, participant.deadline)
             return false
         }
         return (exchange(&context.output, with: ConsensusOutput()), deadline)
@@ -136,14 +136,14 @@ public final class ConsensusNode {
 
     private func tick() {
         let settings = context.settings
-        tickDueMilliseconds = context.now + settings.heartbeatMilliseconds
+        tickDue = context.now + settings.heartbeatMilliseconds
         let reachable = context.linkedNodes.filter(context.isReachable)
         if exchange(&reachableNodes, with: reachable) != reachable { noteClusterChange() }
-        if context.now >= balanceDueMilliseconds { balance() }
+        if context.now >= balanceDue { balance() }
         // The keyspaces share their links, so one that is catching up can delay even the first report of another.
-        let catchUpDeadline = active.compactMap(\.catchUpDeadlineMilliseconds).max()
-        for participant in active where participant.catchUpDeadlineMilliseconds != nil {
-            participant.catchUpDeadlineMilliseconds = catchUpDeadline
+        let catchUpDeadline = active.compactMap(\.catchUpDeadline).max()
+        for participant in active where participant.catchUpDeadline != nil {
+            participant.catchUpDeadline = catchUpDeadline
         }
         // Each tick wakes a share of the resting keyspaces, so that each of them ticks once per idle interval.
         let period = Int(settings.idleTickMilliseconds / settings.heartbeatMilliseconds)
@@ -172,7 +172,7 @@ public final class ConsensusNode {
     /// that two owners rarely act on the same load figures.
     private func balance() {
         let interval = context.settings.trafficWindowMilliseconds
-        balanceDueMilliseconds = context.now + interval / 2 + Int64(context.random.below(Int(interval)))
+        balanceDue = context.now + interval / 2 + Int64(context.random.below(Int(interval)))
         context.load = KeyspaceLoad()
         for each in participants { context.load.add(each.view.configuration, owner: each.view.latest?.node) }
         guard openings.isEmpty, !context.isRetiring,
@@ -219,7 +219,7 @@ public final class ConsensusNode {
             participant.recovery = (new, isTrial)
             participant.repair = participant.repair ?? PeerRepair(participant.log, salvaged: [])
             if case .probing = participant.role { participant.role = .follower }
-            tickDueMilliseconds = context.now
+            tickDue = context.now
         case .change(let keyspace, let change, let ticket):
             guard let participant = participant(keyspace) else {
                 let failure = "TRYAGAIN this node has not opened the keyspace yet"
@@ -233,7 +233,7 @@ public final class ConsensusNode {
         case .retire:
             context.isRetiring = true
             noteClusterChange()
-            tickDueMilliseconds = context.now
+            tickDue = context.now
         }
     }
 
@@ -360,9 +360,9 @@ public final class ConsensusNode {
     public func linkOpened(_ end: LinkEnd) {
         precondition(end.node != context.node, "a link of a node with itself")
         linkClosed(end.node)
-        context.links[Int(end.node)] = ProtocolContext.Link(end: end, heardMilliseconds: context.now)
+        context.links[Int(end.node)] = ProtocolContext.Link(end: end, lastHeard: context.now)
         context.linkedNodes = (context.linkedNodes + [end.node]).sorted()
-        context.send(.ping(sentMilliseconds: context.now), to: end.node)
+        context.send(.ping(sentMilliseconds: context.now.milliseconds), to: end.node)
         for participant in participants {
             wake(participant)
             participant.linkOpened(end.node)
@@ -380,13 +380,14 @@ public final class ConsensusNode {
 
     public func receive(_ message: DirectMessage, from node: UInt8) {
         guard let link = context.links[Int(node)] else { return }
-        context.links[Int(node)]?.heardMilliseconds = context.now
+        context.links[Int(node)]?.lastHeard = context.now
         switch message {
         case .voting(let keyspace, let message): participant(keyspace)?.receive(message, from: node)
         case .addressed(let bytes): context.output.events.append(.received(bytes, from: link.end))
         case .ping(let sent): context.send(.pong(sentMilliseconds: sent, unixMilliseconds: unixMilliseconds), to: node)
-        case .pong(let sent, _):
-            context.links[Int(node)]?.confirmedMilliseconds = min(sent, context.now)
+        case .pong(let sentMilliseconds, _):
+            let sent = MonotonicTime(milliseconds: sentMilliseconds)
+            context.links[Int(node)]?.confirmedAt = min(sent, context.now)
             // A pause of either process must not count as distance: the estimate falls at once, and rises slowly.
             let sample = min(max(context.now - sent, 0), Self.roundTripMillisecondsMax)
             let estimate = link.roundTripMilliseconds.map { min(sample, $0 + (sample - $0 + 7) / 8) }
@@ -397,9 +398,9 @@ public final class ConsensusNode {
     /// Call when part of a message has arrived from `node`, so that a large message does not count as silence.
     public func noteProgress(from node: UInt8) {
         guard context.isLinked(node) else { return }
-        context.links[Int(node)]?.heardMilliseconds = context.now
-        if let last = progressMilliseconds[node], context.now - last < context.settings.heartbeatMilliseconds { return }
-        progressMilliseconds[node] = context.now
+        context.links[Int(node)]?.lastHeard = context.now
+        if let last = lastProgress[node], context.now - last < context.settings.heartbeatMilliseconds { return }
+        lastProgress[node] = context.now
         for participant in active {
             participant.noteProgress(from: node)
             participant.needsFlush = true

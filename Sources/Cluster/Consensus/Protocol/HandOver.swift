@@ -5,13 +5,13 @@ import A2Base
 /// Finds the region that sends most of a keyspace's requests.
 struct TrafficMeter {
     private var requestsByNode = [Int](repeating: 0, count: 256)
-    private var windowStartMilliseconds: Int64
+    private var windowStart: MonotonicTime
     private var leader: (region: String, windowCount: Int)?
 
     private static let requestsMin = 20
     private static let percentMin = 60
 
-    init(now: Int64) { windowStartMilliseconds = now }
+    init(now: MonotonicTime) { windowStart = now }
 
     /// The region that sent at least `percentMin` of the requests in each of the last two windows; nil if there is
     /// none.
@@ -29,7 +29,7 @@ struct TrafficMeter {
     mutating func count(_ replies: [AddressedMessage]) { for reply in replies { requestsByNode[Int(reply.node)] += 1 } }
 
     mutating func tick(_ context: ProtocolContext) {
-        guard context.now - windowStartMilliseconds >= context.settings.trafficWindowMilliseconds else { return }
+        guard context.now - windowStart >= context.settings.trafficWindowMilliseconds else { return }
         let total = requestsByNode.reduce(0, +)
         // The window of a quiet keyspace lasts until it has enough requests.
         guard total >= Self.requestsMin else { return }
@@ -38,22 +38,22 @@ struct TrafficMeter {
         }
         leader = region.map { ($0, $0 == leader?.region ? (leader?.windowCount ?? 0) + 1 : 1) }
         requestsByNode = [Int](repeating: 0, count: 256)
-        windowStartMilliseconds = context.now
+        windowStart = context.now
     }
 }
 
 final class HandOver {
     private enum State {
         /// No hand-over is in progress. None begins before this time, unless the node is stopping.
-        case idle(untilMilliseconds: Int64)
-        case draining(Voter, untilMilliseconds: Int64)
+        case idle(until: MonotonicTime)
+        case draining(Voter, until: MonotonicTime)
     }
 
     private let log: VoterLog
     private let ownership: Ownership
     private let changes: VoterChanges
     private var context: ProtocolContext { log.context }
-    private var state = State.idle(untilMilliseconds: .min)
+    private var state = State.idle(until: .distantPast)
     /// Measures where the requests come from. A region must dominate two windows, so an owner stays at least that long
     /// before it follows the traffic.
     var traffic: TrafficMeter
@@ -80,13 +80,13 @@ final class HandOver {
         case .draining:
             guard isOverdue else { return }
             probe("a hand-over times out")
-            state = .idle(untilMilliseconds: context.now + context.settings.quorumLossMilliseconds)
+            state = .idle(until: context.now + context.settings.quorumLossMilliseconds)
             context.warn(log.keyspace, "a hand-over timed out, so this node stays the owner. Check the other voters")
         }
     }
 
     private func begin(to target: Voter) {
-        state = .draining(target, untilMilliseconds: context.now + context.patienceMilliseconds(log.configuration))
+        state = .draining(target, until: context.now + context.patienceMilliseconds(log.configuration))
     }
 
     /// The voter to hand over to, once it has the whole log and no reply is held; nil until then. Call when the runner

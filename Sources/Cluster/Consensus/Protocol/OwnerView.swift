@@ -1,10 +1,11 @@
 /// Any node's view of a keyspace's owner: the route for requests, and the operator's pending changes.
+import A2Base
 
 final class OwnerView {
     private struct PendingChange {
         let change: KeyspaceChange
         let ticket: UInt64
-        let sinceMilliseconds: Int64
+        let since: MonotonicTime
         var hasReachedOwner = false
     }
 
@@ -19,9 +20,9 @@ final class OwnerView {
     private let log: VoterLog
     private var context: ProtocolContext { log.context }
     /// The latest report of the highest ballot, which may be this node's own.
-    private(set) var latest: (report: OwnerReport, node: UInt8, milliseconds: Int64)?
+    private(set) var latest: (report: OwnerReport, node: UInt8, time: MonotonicTime)?
     /// The link on which an idle owner has last reported, and when.
-    private var idleReport: (link: LinkEnd, milliseconds: Int64)?
+    private var idleReport: (link: LinkEnd, time: MonotonicTime)?
     private(set) var route: VoterRoute
     private var service: Service?
     private var pending: [PendingChange] = []
@@ -36,18 +37,18 @@ final class OwnerView {
     /// higher ballot.
     var current: (report: OwnerReport, node: UInt8)? {
         guard let latest, latest.report.ballot >= log.promised else { return nil }
-        let isAlive = context.isLinked(latest.node) && context.isRecent(latest.milliseconds, from: latest.node)
+        let isAlive = context.isLinked(latest.node) && context.isRecent(latest.time, from: latest.node)
         return isAlive || hasIdleOwner || latest.node == context.node ? (latest.report, latest.node) : nil
     }
 
     /// Whether the owner has reported that it is idle, and so sends no heartbeats, and is still alive. The link must be
     /// the one that carried that report, because a restart of the owner would have replaced it.
     var hasIdleOwner: Bool {
-        guard let (link, milliseconds) = idleReport, let latest, latest.report.ballot >= log.promised else {
+        guard let (link, time) = idleReport, let latest, latest.report.ballot >= log.promised else {
             return false
         }
         return context.links[Int(link.node)]?.end == link && context.isReachable(link.node)
-            && context.now - milliseconds < 3 * context.settings.idleTickMilliseconds
+            && context.now - time < 3 * context.settings.idleTickMilliseconds
     }
 
     /// If an idle owner is no longer known to be alive, forgets that it was idle and returns its node. Otherwise
@@ -74,7 +75,7 @@ final class OwnerView {
         return true
     }
 
-    func noteProgress(from node: UInt8) { if latest?.node == node { latest?.milliseconds = context.now } }
+    func noteProgress(from node: UInt8) { if latest?.node == node { latest?.time = context.now } }
 
     func forgetOwnReport() { if latest?.node == context.node { latest = nil } }
 
@@ -118,7 +119,7 @@ final class OwnerView {
     // MARK: The operator's changes
 
     func add(_ change: KeyspaceChange, ticket: UInt64) {
-        pending.append(PendingChange(change: change, ticket: ticket, sinceMilliseconds: context.now))
+        pending.append(PendingChange(change: change, ticket: ticket, since: context.now))
     }
 
     func finish(ticket: UInt64, failure: String?) {
@@ -133,7 +134,7 @@ final class OwnerView {
     func reviewChanges() -> [(message: VotingMessage, node: UInt8)] {
         var requests: [(message: VotingMessage, node: UInt8)] = []
         for change in pending {
-            let age = context.now - change.sinceMilliseconds
+            let age = context.now - change.since
             if isInEffect(change.change) {
                 finish(ticket: change.ticket, failure: nil)
             } else if age >= context.settings.changeTimeoutMilliseconds {

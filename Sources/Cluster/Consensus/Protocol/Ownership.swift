@@ -18,7 +18,7 @@ final class FollowerProgress {
     /// The commit index in the last message to this follower.
     var sentCommit = 0
     /// When the follower was last heard; nil before its first answer.
-    var heardMilliseconds: Int64?
+    var lastHeard: MonotonicTime?
     var isReady = false
     /// The owner does not know whether the follower has the entry before `next`, so it sends only heartbeats.
     var isProbing = false
@@ -47,8 +47,8 @@ final class Ownership {
 
     let ballot: Ballot
     let barrierIndex: Int
-    let sinceMilliseconds: Int64
-    private var resumedMilliseconds: Int64
+    let since: MonotonicTime
+    private var resumedAt: MonotonicTime
     private let log: VoterLog
     private let context: ProtocolContext
     private(set) var followers: [FollowerProgress] = []
@@ -57,11 +57,11 @@ final class Ownership {
     private var round = 0
     private var wantsRound = true
     /// When the next round is due at the latest.
-    private(set) var roundDueMilliseconds: Int64 = 0
+    private(set) var roundDue: MonotonicTime = .zero
 
     /// When the owner became idle and stopped its heartbeats; nil while it sends them. The followers' silence since
     /// then does not count towards their timeouts.
-    private(set) var idleSinceMilliseconds: Int64?
+    private(set) var idleSince: MonotonicTime?
 
     /// A commit is announced after this long, unless the next entries do so sooner.
     private static let commitDelayMilliseconds: Int64 = 2
@@ -70,8 +70,8 @@ final class Ownership {
         self.log = log
         context = log.context
         ballot = log.promised
-        sinceMilliseconds = context.now
-        resumedMilliseconds = context.now
+        since = context.now
+        resumedAt = context.now
         barrierIndex = log.last.index + 1
         followers = []
         invariant(log.durablePromise == ballot, "an owner's ballot is not durable")
@@ -95,8 +95,8 @@ final class Ownership {
 
     func isResponsive(_ voter: Voter) -> Bool {
         if voter.id == log.id { return true }
-        guard let heard = follower(of: voter)?.heardMilliseconds, context.isLinked(voter.node) else { return false }
-        return (idleSinceMilliseconds ?? context.now) - heard < context.patienceMilliseconds(voter.node)
+        guard let heard = follower(of: voter)?.lastHeard, context.isLinked(voter.node) else { return false }
+        return (idleSince ?? context.now) - heard < context.patienceMilliseconds(voter.node)
     }
 
     /// Whether heartbeats are unnecessary: each follower has the whole log, or is known to be down.
@@ -110,7 +110,7 @@ final class Ownership {
     }
 
     private func isSilent(_ follower: FollowerProgress) -> Bool {
-        (follower.heardMilliseconds ?? .min) <= context.now - context.patienceMilliseconds(follower.node)
+        (follower.lastHeard ?? .distantPast) <= context.now - context.patienceMilliseconds(follower.node)
     }
 
     /// The node of a voter whose memory is full, if the responsive voters with room are no quorum; otherwise nil. The
@@ -134,24 +134,24 @@ final class Ownership {
     var owesSnapshot: Bool { followers.contains { ($0.promisedSnapshotIndex ?? 0) > log.outline.snapshotIndex } }
 
     func suspendHeartbeats() {
-        idleSinceMilliseconds = context.now
-        roundDueMilliseconds = .max
+        idleSince = context.now
+        roundDue = .distantFuture
     }
 
     /// Ends the idle period. Returns how many milliseconds the heartbeats were suspended; 0 if they were not.
     func resumeHeartbeats() -> Int64 {
-        guard let since = idleSinceMilliseconds.take() else { return 0 }
-        roundDueMilliseconds = context.now
+        guard let since = idleSince.take() else { return 0 }
+        roundDue = context.now
         for follower in followers where context.isReachable(follower.node) {
-            follower.heardMilliseconds = follower.heardMilliseconds.map { min($0, since) + context.now - since }
+            follower.lastHeard = follower.lastHeard.map { min($0, since) + (context.now - since) }
         }
-        resumedMilliseconds = context.now
+        resumedAt = context.now
         return context.now - since
     }
 
     var hasLostQuorum: Bool {
         let oldest = context.now - context.settings.quorumLossMilliseconds
-        return resumedMilliseconds < oldest && !isQuorum(countsSelf: true) { ($0.heardMilliseconds ?? .min) >= oldest }
+        return resumedAt < oldest && !isQuorum(countsSelf: true) { ($0.lastHeard ?? .distantPast) >= oldest }
     }
 
     /// Sets the nodes that receive the log: the other voters and `learners`.
@@ -204,12 +204,12 @@ final class Ownership {
     /// Runs once at the end of a turn, so that one message to each follower covers all the turn's proposals.
     func flush() {
         advanceCommit()
-        let isHeartbeat = context.now >= roundDueMilliseconds
+        let isHeartbeat = context.now >= roundDue
         let isRound = isHeartbeat || wantsRound
         if isRound {
             round += 1
             wantsRound = false
-            roundDueMilliseconds = context.now + context.settings.heartbeatMilliseconds
+            roundDue = context.now + context.settings.heartbeatMilliseconds
         }
         for follower in followers where context.isLinked(follower.node) {
             let hasSent = stream(to: follower)
@@ -251,7 +251,7 @@ final class Ownership {
             best = index
             log.commit(through: index)
             guard !followers.isEmpty else { return }
-            roundDueMilliseconds = min(roundDueMilliseconds, context.now + Self.commitDelayMilliseconds)
+            roundDue = min(roundDue, context.now + Self.commitDelayMilliseconds)
         }
         consider(own)
         for follower in followers { consider(follower.matched) }
@@ -367,7 +367,7 @@ final class Ownership {
             follower.matched = 0
             follower.round = 0
         }
-        follower.heardMilliseconds = context.now
+        follower.lastHeard = context.now
         follower.isReady = answer.isReady
         follower.promisedSnapshotIndex = nil
         follower.round = max(follower.round, answer.round)
@@ -404,7 +404,7 @@ final class Ownership {
     /// Whether a live follower is copying the snapshot or old entries, which a new snapshot would delete.
     var isFeedingFromDisk: Bool {
         followers.contains { follower in
-            guard let heard = follower.heardMilliseconds, context.isRecent(heard, from: follower.node) else {
+            guard let heard = follower.lastHeard, context.isRecent(heard, from: follower.node) else {
                 return false
             }
             return follower.next < log.outline.cacheStart

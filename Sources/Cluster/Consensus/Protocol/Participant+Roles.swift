@@ -140,7 +140,7 @@ extension Participant {
 
     private var hasLocalWork: Bool {
         !log.isSynced || !feed.isIdle || !draft.isIdle || view.hasPendingChanges || repair != nil
-            || catchUpDeadlineMilliseconds != nil
+            || catchUpDeadline != nil
     }
 
     /// Whether turns may skip this keyspace, because it has nothing to do until an input arrives or a node becomes
@@ -171,7 +171,7 @@ extension Participant {
             // Each attempt makes all voters sync, so on slow disks a fixed timeout would fail again and again.
             let failedCount = max(candidacy.ballot.counter - log.last.ballot.number - 1, 0)
             let patience = context.patienceMilliseconds(log.configuration) << min(failedCount, 3)
-            if context.now - candidacy.progressMilliseconds > patience, log.durablePromise == log.promised {
+            if context.now - candidacy.lastProgress > patience, log.durablePromise == log.promised {
                 probe("an election times out")
                 stepDown(because: "its election has timed out")
             } else {
@@ -222,11 +222,11 @@ extension Participant {
     }
 
     /// When `flush` has work to do without any new input.
-    var deadlineMilliseconds: Int64 {
+    var deadline: MonotonicTime {
         switch role {
-        case .follower, .probing, .predecessor: electionMilliseconds
-        case .candidate, .successor: .max
-        case .owner(let tenure): tenure.ownership.roundDueMilliseconds
+        case .follower, .probing, .predecessor: electionDue
+        case .candidate, .successor: .distantFuture
+        case .owner(let tenure): tenure.ownership.roundDue
         }
     }
 
@@ -235,13 +235,13 @@ extension Participant {
             postponeElection()
             // The owner's link has already been silent for the election timeout, so do not wait that long again.
             if context.isLinked(owner), !context.isReachable(owner) {
-                electionMilliseconds -= context.settings.electionMilliseconds
+                electionDue -= context.settings.electionMilliseconds
             }
         }
-        guard tenure == nil, context.now >= deadlineMilliseconds else { return }
+        guard tenure == nil, context.now >= deadline else { return }
         if view.hasIdleOwner || repair != nil { return postponeElection() }
         // A node that cannot start an election now tries again soon.
-        electionMilliseconds = context.now + (log.isOnlyVoter ? 5 : context.settings.heartbeatMilliseconds)
+        electionDue = context.now + (log.isOnlyVoter ? 5 : context.settings.heartbeatMilliseconds)
         role = .follower
         askForSupport()
     }
@@ -278,7 +278,7 @@ extension Participant {
     /// keyspace is one failure closer to losing its quorum than the operator thinks. The node gives up if no owner
     /// sends it the log, because waiting would change nothing.
     private func reviewCatchUp() {
-        guard var deadline = catchUpDeadlineMilliseconds else { return }
+        guard var deadline = catchUpDeadline else { return }
         let patience = context.settings.quorumLossMilliseconds
         var isLoaded = false
         if let report = view.current?.report, report.service != nil {
@@ -287,7 +287,7 @@ extension Participant {
             isLoaded = !report.hasCopy(on: context.node) || feed.isConsistent && feed.position.index >= index
             let own = report.configuration.voters.filter { $0.node == context.node }
             if isLoaded, own.isEmpty || own.map(\.id) == [log.id] && report.isConfigurationFinal {
-                catchUpDeadlineMilliseconds = nil
+                catchUpDeadline = nil
                 return
             }
         }
@@ -295,13 +295,13 @@ extension Participant {
         // On a slow link the owner's reports, even its first, queue behind the entries, so arriving entries count as
         // progress.
         if log.commit < view.latest?.report.commit ?? .max {
-            deadline = max(deadline, (draft.isReceiving ? context.now : acceptMilliseconds) + patience)
+            deadline = max(deadline, (draft.isReceiving ? context.now : lastAccept) + patience)
         }
         // An owner may still be changing the voters. A congested link may not have delivered its first message yet.
         let mayHaveOwner = view.current != nil || !context.hasHeardLinks(since: deadline - patience / 2)
         let waitsLonger = mayHaveOwner && !context.faults.contains(.givesUpBesideOwner)
         let end = deadline + (waitsLonger ? context.settings.changeTimeoutMilliseconds : 0)
-        catchUpDeadlineMilliseconds = end > context.now ? deadline : nil
+        catchUpDeadline = end > context.now ? deadline : nil
     }
 
     private func serve(_ tenure: Tenure) {
@@ -317,11 +317,11 @@ extension Participant {
         let uncommitted = log.outline.cachedBytes(after: min(log.commit, log.durableIndex))
         feed.pause(uncommitted + tenure.ownership.heldBytes > context.settings.uncommittedBytes)
         let state = (feed.isServing ? tenure.serviceCount : nil, log.configurationIndex, log.isConfigurationFinal)
-        guard context.now >= tenure.reportDueMilliseconds || tenure.reported.map({ $0 != state }) ?? true else {
+        guard context.now >= tenure.reportDue || tenure.reported.map({ $0 != state }) ?? true else {
             return
         }
         tenure.reported = state
-        tenure.reportDueMilliseconds = tenure.isIdle ? .max : context.now + context.settings.reportMilliseconds
+        tenure.reportDue = tenure.isIdle ? .distantFuture : context.now + context.settings.reportMilliseconds
         let report = tenure.report(isServing: feed.isServing)
         broadcast(report)
         _ = view.take(report, from: context.node)
@@ -398,7 +398,7 @@ extension Participant {
             report.isConfigurationFinal,
             !report.hasCopy(on: context.node), report.commit >= log.last.index
         else { return false }
-        return context.now - acceptMilliseconds > context.settings.retentionMilliseconds && log.isSynced
+        return context.now - lastAccept > context.settings.retentionMilliseconds && log.isSynced
             && feed.isIdle && (feed.isReady || log.lacksMemory) && !draft.awaitsChunk && !view.hasPendingChanges
     }
 
@@ -431,7 +431,7 @@ extension Participant {
             takeovers: takeoverCount,
             handOvers: handOverCount, summary: tenure?.summary ?? view.latest?.report.summary ?? [],
             isDiskFull: log.isDiskFull, isDiskStalled: log.isDiskStalled, damage: loss ?? draft.damage,
-            votingRight: context.votingRight, isCatchingUp: catchUpDeadlineMilliseconds != nil,
+            votingRight: context.votingRight, isCatchingUp: catchUpDeadline != nil,
             lacksMemory: lacksMemory,
             fullVoters: context.memory.fullPeers.filter { node in voters.contains { $0.voter.node == node } })
     }

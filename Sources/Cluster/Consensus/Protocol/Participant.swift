@@ -34,11 +34,11 @@ final class Participant {
     private var acknowledgement: Acknowledgement?
     /// The candidate to which a Promise is due after the sync.
     private var promiseRecipient: UInt8?
-    /// When an owner or a candidate was last heard; nil if never. `acceptMilliseconds` is when an owner last sent
+    /// When an owner or a candidate was last heard; nil if never. `lastAccept` is when an owner last sent
     /// entries or a heartbeat, or reported that this node has a copy.
-    private var contactMilliseconds: Int64?
-    private(set) var acceptMilliseconds: Int64
-    var electionMilliseconds: Int64 = 0
+    private var lastContact: MonotonicTime?
+    private(set) var lastAccept: MonotonicTime
+    var electionDue: MonotonicTime = .zero
     var takeoverCount = 0
     var handOverCount = 0
     /// The participant has had input, or has been woken, since the last `flush`.
@@ -48,7 +48,7 @@ final class Participant {
     var recovery: (keyspace: KeyspaceID, isTrial: Bool)?
     /// When this node stops waiting to load the keyspace and get its vote; progress extends it. Nil once the wait has
     /// ended.
-    var catchUpDeadlineMilliseconds: Int64?
+    var catchUpDeadline: MonotonicTime?
     /// The commit index in the first report heard from a serving owner. This node must reach it to have caught up.
     var catchUpIndex: Int?
     /// The status at the time when the keyspace began to rest. Non-nil only while it rests, and the node's turns skip
@@ -58,17 +58,17 @@ final class Participant {
     init(_ log: VoterLog, salvaged: [LogFragment], route: VoterRoute) {
         self.log = log
         context = log.context
-        acceptMilliseconds = log.context.now
+        lastAccept = log.context.now
         feed = RunnerFeed(log)
         draft = SnapshotDraft(log, feed)
         view = OwnerView(log, route: route)
         if log.lostEnd != nil { repair = PeerRepair(log, salvaged: salvaged) }
         for node in context.linkedNodes { log.send(.survey, to: node) }
         if !context.faults.contains(.skipsRegaining) {
-            catchUpDeadlineMilliseconds = context.now + context.settings.quorumLossMilliseconds
+            catchUpDeadline = context.now + context.settings.quorumLossMilliseconds
         }
         let isFounder = log.promised == .zero && log.configuration.homeNode == context.node
-        if isFounder || log.isOnlyVoter { electionMilliseconds = context.now } else { postponeElection() }
+        if isFounder || log.isOnlyVoter { electionDue = context.now } else { postponeElection() }
         if context.faults.contains(.resumesBallot), log.promised.voter == log.id { role = .owner(Tenure(log)) }
     }
 
@@ -81,7 +81,7 @@ final class Participant {
     /// Whether an owner or a candidate has been heard within the election timeout.
     var hearsOwner: Bool {
         let idleOwner = view.hasIdleOwner ? view.latest.flatMap { context.links[Int($0.node)] } : nil
-        let heard = idleOwner?.heardMilliseconds ?? contactMilliseconds
+        let heard = idleOwner?.lastHeard ?? lastContact
         return heard.map { context.now - $0 < context.settings.electionMilliseconds } ?? false
     }
 
@@ -95,7 +95,7 @@ final class Participant {
 
     func postponeElection() {
         let patience = context.patienceMilliseconds(log.configuration)
-        electionMilliseconds = context.now + patience + Int64(context.random.below(Int(patience / 2) + 1))
+        electionDue = context.now + patience + Int64(context.random.below(Int(patience / 2) + 1))
     }
 
     /// Postpones this node's election, and ends its pre-vote or its wait for a successor. Call on hearing from an owner
@@ -105,8 +105,8 @@ final class Participant {
         case .probing, .predecessor: role = .follower
         default: break
         }
-        guard contactMilliseconds != context.now else { return }
-        contactMilliseconds = context.now
+        guard lastContact != context.now else { return }
+        lastContact = context.now
         postponeElection()
     }
 
@@ -239,13 +239,13 @@ final class Participant {
     /// so its progress counts as a heartbeat or an answer.
     func noteProgress(from node: UInt8) {
         view.noteProgress(from: node)
-        if catchUpDeadlineMilliseconds != nil, acknowledgement?.node == node, hearsOwner {
-            acceptMilliseconds = context.now
+        if catchUpDeadline != nil, acknowledgement?.node == node, hearsOwner {
+            lastAccept = context.now
         }
         draft.noteProgress(from: node)
         repair?.noteProgress(from: node)
-        if let follower = tenure?.ownership.follower(node), follower.heardMilliseconds != nil {
-            follower.heardMilliseconds = context.now
+        if let follower = tenure?.ownership.follower(node), follower.lastHeard != nil {
+            follower.lastHeard = context.now
         }
         if let candidacy, candidacy.isFetching(from: node) { candidacy.noteProgress() }
         guard acknowledgement?.node == node, view.current?.node == node else { return }
@@ -263,7 +263,7 @@ final class Participant {
             noteContact()
         }
         if report.hasCopy(on: context.node) {
-            acceptMilliseconds = context.now
+            lastAccept = context.now
             if report.isIdle, log.commit < report.commit { log.send(.survey, to: node) }
         }
         if report.ballot < log.promised, report.isIdle { log.send(.survey, to: node) }
@@ -282,7 +282,7 @@ final class Participant {
     // MARK: Following
 
     private func take(_ accept: Accept, from node: UInt8) {
-        acceptMilliseconds = context.now
+        lastAccept = context.now
         // Without an answer the owner soon stops sending entries. Its first heartbeat after the shortage does not fit,
         // and so starts the catch-up.
         if log.lacksMemory { return probe("a voter without memory ignores its owner") }

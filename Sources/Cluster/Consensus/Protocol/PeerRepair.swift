@@ -24,27 +24,27 @@ final class PeerRepair {
     private(set) var copiedNode: UInt8?
     /// The voters that have answered with an undamaged log, and follow no owner.
     private(set) var intactVoters: Set<VoterID> = []
-    private var surveyMilliseconds = Int64.min
-    private var progressMilliseconds: Int64
+    private var nextSurvey = MonotonicTime.distantPast
+    private var lastProgress: MonotonicTime
 
     init(_ log: VoterLog, salvaged: [LogFragment]) {
         self.log = log
         self.salvaged = salvaged
-        progressMilliseconds = log.context.now
+        lastProgress = log.context.now
         attachSalvaged()
     }
 
     /// Whether the repair can get no further: no node is linked, or there has been no progress for an election timeout.
     var isExhausted: Bool {
         context.linkedNodes.isEmpty
-            || context.now - progressMilliseconds > context.patienceMilliseconds(log.configuration)
+            || context.now - lastProgress > context.patienceMilliseconds(log.configuration)
     }
 
     var uncopiedLog: (node: UInt8, last: LogPosition)? { best.flatMap { $0.last > log.last ? $0 : nil } }
 
     func noteProgress(from node: UInt8) {
         guard source?.node == node else { return }
-        progressMilliseconds = context.now
+        lastProgress = context.now
         copiedNode = node
     }
 
@@ -54,8 +54,8 @@ final class PeerRepair {
     /// too, so that it can report whose logs it lacks.
     func tick(asksForVoters: Bool) {
         attachSalvaged()
-        guard context.now >= surveyMilliseconds else { return }
-        surveyMilliseconds = context.now + context.settings.reportMilliseconds
+        guard context.now >= nextSurvey else { return }
+        nextSurvey = context.now + context.settings.reportMilliseconds
         if isExhausted { source = nil }
         for node in context.linkedNodes {
             log.send(.survey, to: node)

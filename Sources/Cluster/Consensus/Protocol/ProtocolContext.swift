@@ -15,10 +15,10 @@ public struct ConsensusOutput: Sendable {
 final class ProtocolContext {
     struct Link {
         let end: LinkEnd
-        var heardMilliseconds: Int64
+        var lastHeard: MonotonicTime
         var roundTripMilliseconds: Int64?
         /// When the latest answered ping was sent. All that the other node had sent before then has arrived.
-        var confirmedMilliseconds = Int64.min
+        var confirmedAt = MonotonicTime.distantPast
     }
 
     let node: UInt8
@@ -27,12 +27,12 @@ final class ProtocolContext {
     var settings: ConsensusSettings
     var random: SeededRandom
     /// Monotonic milliseconds.
-    var now: Int64 = 0
+    var now: MonotonicTime = .zero
     var raw = RawTime(milliseconds: 0)
     var reportsEntryAge = false
     /// When the disk last finished a write of any keyspace. Waiting behind the writes of other keyspaces does not count
     /// as a stall.
-    var diskProgressMilliseconds: Int64 = 0
+    var lastDiskProgress: MonotonicTime = .zero
     var output = ConsensusOutput()
     /// The direct links, indexed by node id; nil where there is none.
     var links = [Link?](repeating: nil, count: 256)
@@ -43,9 +43,9 @@ final class ProtocolContext {
     var isRetiring = false
     var votingRight = VotingRight.granted
     var load = KeyspaceLoad()
-    var memory = VoterMemory() { didSet { if oldValue.own >= .short { shortMilliseconds = now } } }
+    var memory = VoterMemory() { didSet { if oldValue.own >= .short { lastShortage = now } } }
     /// When this node was last short of memory.
-    private var shortMilliseconds: Int64?
+    private var lastShortage: MonotonicTime?
 
     #if DEBUG
         var faults = ConsensusFaults.injected
@@ -70,7 +70,7 @@ final class ProtocolContext {
     /// Whether this node should own no keyspace for lack of memory. That outlasts the shortage, or nodes that are all
     /// at their limits would pass their keyspaces back and forth.
     var isShortOfMemory: Bool {
-        memory.own >= .short || shortMilliseconds.map { now - $0 < settings.quorumLossMilliseconds } == true
+        memory.own >= .short || lastShortage.map { now - $0 < settings.quorumLossMilliseconds } == true
     }
 
     func isLinked(_ node: UInt8) -> Bool { links[Int(node)] != nil }
@@ -87,17 +87,17 @@ final class ProtocolContext {
     }
 
     /// Whether a node's periodic messages are still arriving, given the time of the last.
-    func isRecent(_ milliseconds: Int64, from node: UInt8) -> Bool {
-        now - milliseconds < settings.reportMilliseconds + patienceMilliseconds(node)
+    func isRecent(_ time: MonotonicTime, from node: UInt8) -> Bool {
+        now - time < settings.reportMilliseconds + patienceMilliseconds(node)
     }
 
     func isReachable(_ node: UInt8) -> Bool {
-        links[Int(node)].map { isRecent($0.heardMilliseconds, from: node) } ?? false
+        links[Int(node)].map { isRecent($0.lastHeard, from: node) } ?? false
     }
 
     /// Whether every message that the linked nodes sent before the given time has arrived.
-    func hasHeardLinks(since milliseconds: Int64) -> Bool {
-        linkedNodes.allSatisfy { (links[Int($0)]?.confirmedMilliseconds ?? .max) >= milliseconds }
+    func hasHeardLinks(since time: MonotonicTime) -> Bool {
+        linkedNodes.allSatisfy { (links[Int($0)]?.confirmedAt ?? .distantFuture) >= time }
     }
 
     func newVoterID() -> VoterID { VoterID(rawValue: max(random.next(), 1)) }

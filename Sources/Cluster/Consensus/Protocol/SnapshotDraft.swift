@@ -16,7 +16,7 @@ final class SnapshotDraft {
         let mark: SnapshotMark
         /// The offset of the next piece to request; nil after the last piece.
         var offset: Int? = 0
-        var progressMilliseconds: Int64
+        var lastProgress: MonotonicTime
     }
 
     private enum State {
@@ -34,7 +34,7 @@ final class SnapshotDraft {
     private var isWriting = false
     /// The runner owes a chunk, possibly of an abandoned walk.
     private(set) var awaitsChunk = false
-    private var retryMilliseconds: Int64 = .min
+    private var nextRetry: MonotonicTime = .distantPast
     /// Why the stored snapshot or a later entry cannot be read; nil if there is no damage. The remedy for either is a
     /// new snapshot of the state in memory.
     var damage: String?
@@ -78,7 +78,7 @@ final class SnapshotDraft {
         if let failure {
             probe("a voter cannot write a snapshot")
             context.warn(log.keyspace, "a snapshot failed, and will be tried again: \(failure). Free some disk space")
-            retryMilliseconds = context.now + context.settings.retentionMilliseconds
+            nextRetry = context.now + context.settings.retentionMilliseconds
             abandon()
         }
         switch state {
@@ -99,14 +99,14 @@ final class SnapshotDraft {
     /// then grow four times as large. With `isAwaited`, the size of the log does not matter.
     func beginIfDue(isLogNeeded: Bool, isAwaited: Bool) {
         if case .receiving(let transfer) = state,
-            context.now - transfer.progressMilliseconds > context.settings.retentionMilliseconds
+            context.now - transfer.lastProgress > context.settings.retentionMilliseconds
         {
             abandon()
         }
         let threshold =
             damage != nil || isAwaited
             ? 0 : max(context.settings.snapshotAfterBytes, log.outline.snapshot?.byteCount ?? 0)
-        guard case .none = state, !awaitsChunk, context.now >= retryMilliseconds, feed.isConsistent,
+        guard case .none = state, !awaitsChunk, context.now >= nextRetry, feed.isConsistent,
             log.outline.byteCount >= (isLogNeeded ? 4 : 1) * threshold, feed.position.index > log.outline.snapshotIndex,
             feed.isServing || feed.position.index + 1 >= log.outline.cacheStart
         else { return }
@@ -146,21 +146,21 @@ final class SnapshotDraft {
     /// Starts to copy the snapshot that `node` offers. A repeated offer requests the awaited piece again if it is
     /// overdue, which recovers from a lost request or piece.
     func takeOffer(_ mark: SnapshotMark, from node: UInt8) {
-        guard context.now >= retryMilliseconds else { return }
+        guard context.now >= nextRetry else { return }
         if case .receiving(var transfer) = state, transfer.node == node, transfer.mark == mark,
             transfer.ballot == log.promised
         {
-            guard !isWriting, context.now - transfer.progressMilliseconds > context.patienceMilliseconds(node) / 2
+            guard !isWriting, context.now - transfer.lastProgress > context.patienceMilliseconds(node) / 2
             else {
                 return
             }
-            transfer.progressMilliseconds = context.now
+            transfer.lastProgress = context.now
             state = .receiving(transfer)
             probe("a piece of a snapshot is requested again")
             return request(transfer)
         }
         abandon()
-        let transfer = Transfer(node: node, ballot: log.promised, mark: mark, progressMilliseconds: context.now)
+        let transfer = Transfer(node: node, ballot: log.promised, mark: mark, lastProgress: context.now)
         state = .receiving(transfer)
         request(transfer)
     }
@@ -171,7 +171,7 @@ final class SnapshotDraft {
             piece.snapshotIndex == transfer.mark.first.index, piece.offset == transfer.offset
         else { return false }
         transfer.offset = piece.nextOffset
-        transfer.progressMilliseconds = context.now
+        transfer.lastProgress = context.now
         state = .receiving(transfer)
         write(piece.chunks)
         return true
@@ -179,7 +179,7 @@ final class SnapshotDraft {
 
     func noteProgress(from node: UInt8) {
         guard case .receiving(var transfer) = state, transfer.node == node else { return }
-        transfer.progressMilliseconds = context.now
+        transfer.lastProgress = context.now
         state = .receiving(transfer)
     }
 

@@ -2,6 +2,7 @@
 ///
 /// Without requests the owner becomes idle: it says so in a report, and then sends no heartbeats. Safety does not depend
 /// on them, because every reply waits for a round of its own.
+import A2Base
 
 final class Tenure {
     let ownership: Ownership
@@ -11,37 +12,37 @@ final class Tenure {
     var summary: [UInt8] = []
     /// The fields of the last report whose change calls for a new report at once; nil before the first.
     var reported: (service: Int?, configurationIndex: Int, isFinal: Bool)?
-    var reportDueMilliseconds = Int64.min
+    var reportDue = MonotonicTime.distantPast
     private let log: VoterLog
-    private var activeMilliseconds: Int64
+    private var lastActive: MonotonicTime
     /// The voters in the last report of an earlier owner.
     private let formerVoters: [KeyspaceStatus.VoterStatus]
 
     init(_ log: VoterLog, formerVoters: [KeyspaceStatus.VoterStatus] = []) {
         self.log = log
         self.formerVoters = formerVoters
-        activeMilliseconds = log.context.now
+        lastActive = log.context.now
         ownership = Ownership(log)
         changes = VoterChanges(log, ownership)
         handOver = HandOver(log, ownership, changes)
     }
 
-    var isIdle: Bool { ownership.idleSinceMilliseconds != nil }
+    var isIdle: Bool { ownership.idleSince != nil }
 
     private var isSettled: Bool { changes.isSettled && log.isConfigurationFinal && !handOver.isActive }
 
     func noteActivity() {
-        activeMilliseconds = log.context.now
+        lastActive = log.context.now
         guard isIdle else { return }
         changes.discount(idleMilliseconds: ownership.resumeHeartbeats())
-        reportDueMilliseconds = .min
+        reportDue = .distantPast
     }
 
     /// Runs the owner's periodic work, and makes it idle after a quiet period. The owner becomes idle only with
     /// `mayRest`, which says that this node's files and runner have nothing to do.
     func tick(mayRest: Bool) {
         if isIdle {
-            reportDueMilliseconds = min(reportDueMilliseconds, log.context.now)
+            reportDue = min(reportDue, log.context.now)
             return
         }
         ownership.tick()
@@ -49,11 +50,11 @@ final class Tenure {
         if !handOver.isActive { changes.tick(dominantRegion: handOver.traffic.dominantRegion) }
         // Become idle only after a quiet period, by the end of which the applications of nodes that are gone have
         // expired.
-        guard mayRest, !log.context.isRecent(activeMilliseconds, from: log.context.node), isSettled,
+        guard mayRest, !log.context.isRecent(lastActive, from: log.context.node), isSettled,
             ownership.isSettled, handOver.target() == nil
         else { return }
         ownership.suspendHeartbeats()
-        reportDueMilliseconds = .min
+        reportDue = .distantPast
     }
 
     /// Begins to move a vote or the ownership to a node with less load, and returns whether it has. Nothing moves while

@@ -9,16 +9,16 @@ final class VoterChanges {
     private let log: VoterLog
     private let ownership: Ownership
     private var context: ProtocolContext { log.context }
-    private var applications: [UInt8: (application: Application, milliseconds: Int64)] = [:]
+    private var applications: [UInt8: (application: Application, time: MonotonicTime)] = [:]
     /// A pending move of a vote: to a node that votes in fewer keyspaces, or away from an overdue member.
     private var move: (from: UInt8, to: UInt8)?
     /// The current voters are the wanted ones, so no change is needed.
     private(set) var isSettled = false
     /// The voters that the operator has requested (nil for AUTO) and that are not in the log yet, and when the request
     /// expires. The requesting node repeats it until it is in the log.
-    private var request: (namedNodes: [UInt8]?, untilMilliseconds: Int64)?
+    private var request: (namedNodes: [UInt8]?, until: MonotonicTime)?
     /// The commit index at the last ticks, the oldest first.
-    private var earlierCommits: [(milliseconds: Int64, index: Int)] = []
+    private var earlierCommits: [(time: MonotonicTime, index: Int)] = []
 
     /// This many entries of `earlierCommits` span more than the longest round trip.
     private static let earlierCommitsMax = 16
@@ -37,14 +37,14 @@ final class VoterChanges {
 
     /// The clock by which applications age. It stops while the owner is idle, because applications answer the owner's
     /// reports, and an idle owner rarely reports.
-    private var now: Int64 { ownership.idleSinceMilliseconds ?? context.now }
+    private var now: MonotonicTime { ownership.idleSince ?? context.now }
 
     func discount(idleMilliseconds: Int64) {
-        for index in applications.values.indices { applications.values[index].milliseconds += idleMilliseconds }
+        for index in applications.values.indices { applications.values[index].time += idleMilliseconds }
     }
 
     private func isPresent(_ node: UInt8) -> Bool {
-        applications[node].map { context.isRecent($0.milliseconds + context.now - now, from: node) } ?? false
+        applications[node].map { context.isRecent($0.time + (context.now - now), from: node) } ?? false
     }
 
     /// The other nodes that could take a copy now.
@@ -71,7 +71,7 @@ final class VoterChanges {
             append(configuration)
         case .voters(let nodes):
             // A new owner ignores the request until it has heard from the other nodes. The requesting node repeats it.
-            guard !context.isRecent(ownership.sinceMilliseconds, from: context.node) || hasHeardAll else { return nil }
+            guard !context.isRecent(ownership.since, from: context.node) || hasHeardAll else { return nil }
             do {
                 _ = try choice(scope: configuration.scope, home: nil).voters(named: nodes)
             } catch { return error.message }
@@ -116,7 +116,7 @@ final class VoterChanges {
     /// `dominantRegion` is the region that sends most of the requests, if there is one.
     func tick(dominantRegion: String?) {
         defer { earlierCommits = earlierCommits.suffix(Self.earlierCommitsMax - 1) + [(context.now, log.commit)] }
-        if let until = request?.untilMilliseconds, context.now > until { request = nil }
+        if let until = request?.until, context.now > until { request = nil }
         if let (from, to) = move, !isPresent(to) || !log.configuration.voters.contains(where: { $0.node == from }) {
             move = nil
         }
@@ -242,8 +242,8 @@ final class VoterChanges {
     func isKeepingUp(_ voter: Voter) -> Bool {
         if voter.id == log.id { return true }
         let roundTrip = context.faults.contains(.ignoresRoundTrip) ? 0 : context.roundTripMilliseconds(voter.node)
-        let sentMilliseconds = context.now - roundTrip
-        guard let awaited = earlierCommits.last(where: { $0.milliseconds <= sentMilliseconds }) ?? earlierCommits.first
+        let sentAt = context.now - roundTrip
+        guard let awaited = earlierCommits.last(where: { $0.time <= sentAt }) ?? earlierCommits.first
         else { return false }
         return ownership.isResponsive(voter) && (ownership.follower(of: voter)?.matched ?? 0) >= awaited.index
     }

@@ -13,7 +13,7 @@ final class ForwardingClient {
         var hasScriptTexts = false
         var isCancelled = false
         /// When the reply counts as lost. There is no deadline while the command is blocked at the home.
-        var deadlineMilliseconds = Int64.max
+        var deadline = MonotonicTime.distantFuture
     }
 
     /// The writes that went to one home.
@@ -34,7 +34,7 @@ final class ForwardingClient {
     /// of this client.
     var overdue: [LinkEnd] = []
     /// The deadline of the last round, which also holds for the rounds that repeat it. Nil after a wait without one.
-    var roundDeadlineMilliseconds: Int64?
+    var roundDeadline: MonotonicTime?
     /// A part of the current round has to be sent again, whatever the other homes answer.
     var mustRepeatRound = false
 

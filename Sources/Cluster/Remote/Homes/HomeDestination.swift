@@ -17,7 +17,7 @@ import Synchronization
 public final class HomeDestination: RemoteDestination {
     public let routes = RouteTable()
     /// A lower bound on the time at which `tick` has work.
-    public private(set) var nextTickMilliseconds = Int64.max
+    public private(set) var nextTick = MonotonicTime.distantFuture
     private let node: Node
     /// By client id.
     private var clients: [UInt64: ForwardingClient] = [:]
@@ -25,7 +25,7 @@ public final class HomeDestination: RemoteDestination {
     private var waiting: [ForwardingClient] = []
     private var subscribers: [ForwardingClient] = []
     /// A lower bound on the deadlines of all parts.
-    private var nextDeadlineMilliseconds = Int64.max
+    private var nextDeadline = MonotonicTime.distantFuture
     private var messages: [(link: LinkEnd, message: ForwardedMessage)] = []
 
     /// The interval at which a refused batch is sent again, and at which a handover checks the requests under way.
@@ -51,28 +51,28 @@ public final class HomeDestination: RemoteDestination {
         return client
     }
 
-    public override func cancelWait(of remote: RemoteClient, now: Int64) {
+    public override func cancelWait(of remote: RemoteClient, now: MonotonicTime) {
         let client = client(for: remote)
         for place in client.parts.indices {
-            cancel(place, of: client, deadlineMilliseconds: now + node.remoteReplyMillisecondsMax)
+            cancel(place, of: client, deadline: now + node.remoteReplyMillisecondsMax)
         }
     }
 
-    private func cancel(_ place: Int, of client: ForwardingClient, deadlineMilliseconds: Int64) {
-        limit(place, of: client, toMilliseconds: deadlineMilliseconds)
+    private func cancel(_ place: Int, of client: ForwardingClient, deadline: MonotonicTime) {
+        limit(place, of: client, to: deadline)
         if !exchange(&client.parts[place].isCancelled, with: true) {
             post(.cancel, id: client.id, on: client.parts[place].link)
         }
     }
 
-    private func limit(_ place: Int, of client: ForwardingClient, toMilliseconds deadline: Int64) {
-        guard deadline < client.parts[place].deadlineMilliseconds, client.parts[place].link != .loopback else { return }
-        client.parts[place].deadlineMilliseconds = deadline
-        nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, deadline)
-        nextTickMilliseconds = min(nextTickMilliseconds, deadline)
+    private func limit(_ place: Int, of client: ForwardingClient, to deadline: MonotonicTime) {
+        guard deadline < client.parts[place].deadline, client.parts[place].link != .loopback else { return }
+        client.parts[place].deadline = deadline
+        nextDeadline = min(nextDeadline, deadline)
+        nextTick = min(nextTick, deadline)
     }
 
-    public override func release(_ remote: RemoteClient, now: Int64) {
+    public override func release(_ remote: RemoteClient, now: MonotonicTime) {
         guard let client = clients.removeValue(forKey: remote.id) else { return }
         for link in client.visited { post(.release, id: client.id, on: link) }
         if remote.broadcast != nil { subscribers.removeAll { $0 === client } }
@@ -135,18 +135,18 @@ public final class HomeDestination: RemoteDestination {
         }
     }
 
-    public override func startRound(of batch: RemoteBatch, for remote: RemoteClient, now: Int64) {
+    public override func startRound(of batch: RemoteBatch, for remote: RemoteClient, now: MonotonicTime) {
         let client = client(for: remote)
         precondition(client.parts.isEmpty, "a round begins before the last one has ended")
         if case .writtenHomes(let writtenHere) = batch.pieces[0].target {
             client.aimWait(batch, writtenHere: writtenHere)
         }
         var deadline = now + node.remoteReplyMillisecondsMax
-        if let since = batch.refusedSinceMilliseconds {
-            deadline = client.roundDeadlineMilliseconds ?? deadline
+        if let since = batch.refusedSince {
+            deadline = client.roundDeadline ?? deadline
             if now >= min(deadline, since + RouteTable.patienceMilliseconds) { giveUp(batch) }
         }
-        client.roundDeadlineMilliseconds = deadline
+        client.roundDeadline = deadline
         client.mustRepeatRound = false
         // Another destination may have answered the earlier pieces.
         var index = batch.firstPending ?? batch.pieces.count
@@ -156,7 +156,7 @@ public final class HomeDestination: RemoteDestination {
                 if mayAssign(batch.pieces[index], of: batch) {
                     assign(index, of: batch, client)
                 } else {
-                    batch.refusedSinceMilliseconds = batch.refusedSinceMilliseconds ?? now
+                    batch.refusedSince = batch.refusedSince ?? now
                 }
             }
             // A relay that fails as a whole keeps only its first piece.
@@ -166,17 +166,17 @@ public final class HomeDestination: RemoteDestination {
             index += 1
         }
         for place in client.parts.indices {
-            limit(place, of: client, toMilliseconds: deadline)
+            limit(place, of: client, to: deadline)
             send(client.parts[place], of: batch, client)
         }
         guard client.parts.isEmpty else { return }
-        if isPending, !client.overdue.isEmpty { batch.refusedSinceMilliseconds = batch.refusedSinceMilliseconds ?? now }
+        if isPending, !client.overdue.isEmpty { batch.refusedSince = batch.refusedSince ?? now }
         if isPending { wait(client, now: now) } else { report(.roundEnded, of: remote) }
     }
 
-    private func wait(_ client: ForwardingClient, now: Int64) {
+    private func wait(_ client: ForwardingClient, now: MonotonicTime) {
         waiting.append(client)
-        nextTickMilliseconds = min(nextTickMilliseconds, now + Self.retryMilliseconds)
+        nextTick = min(nextTick, now + Self.retryMilliseconds)
     }
 
     /// Whether the piece may be sent; false if it has to be refused for now. A quorum command must not go to a home in
@@ -322,7 +322,7 @@ public final class HomeDestination: RemoteDestination {
 
     // MARK: Answers
 
-    public func receive(_ message: ForwardedMessage, on link: LinkEnd, now: Int64) {
+    public func receive(_ message: ForwardedMessage, on link: LinkEnd, now: MonotonicTime) {
         guard routes.isOpen(link) else { return }
         switch message.content {
         case .versions(let versions):
@@ -347,10 +347,10 @@ public final class HomeDestination: RemoteDestination {
             guard let client = clients[message.id], let batch = client.batch, batch.mayBlock,
                 let place = client.parts.firstIndex(where: { $0.link == link })
             else { return }
-            if !client.parts[place].isCancelled { client.parts[place].deadlineMilliseconds = .max }
+            if !client.parts[place].isCancelled { client.parts[place].deadline = .distantFuture }
             if !body.isEmpty { batch.replaceCommand(with: body) }
-            batch.refusedSinceMilliseconds = nil
-            client.roundDeadlineMilliseconds = nil
+            batch.refusedSince = nil
+            client.roundDeadline = nil
             report(.blocked(timeoutMilliseconds: timeoutMilliseconds), of: client.remote)
         case .reply(let reply):
             if let client = clients[message.id] {
@@ -371,7 +371,7 @@ public final class HomeDestination: RemoteDestination {
         }
     }
 
-    private func follow(_ reply: ForwardedReply, on link: LinkEnd, _ client: ForwardingClient, now: Int64) {
+    private func follow(_ reply: ForwardedReply, on link: LinkEnd, _ client: ForwardingClient, now: MonotonicTime) {
         guard let batch = client.batch, let place = client.parts.firstIndex(where: { $0.link == link }) else { return }
         if reply.ending == .needsScripts, !exchange(&client.parts[place].hasScriptTexts, with: true) {
             return send(client.parts[place], of: batch, client)
@@ -389,16 +389,16 @@ public final class HomeDestination: RemoteDestination {
         case (.overflowed, _): batch.noteOverflow(of: part.pieces)
         case (.finished, _), (.stopping, _), (.needsScripts, _):
             let count = takeReplies(reply, for: part, of: batch, client)
-            if count > 0 { batch.refusedSinceMilliseconds = client.mustRepeatRound ? now : nil }
+            if count > 0 { batch.refusedSince = client.mustRepeatRound ? now : nil }
             if count == 0, !part.isCancelled { repeatRound(of: batch, client, now: now) }
             // This node's own part has no deadline. If it has used up all the time, the other pieces start afresh.
-            if link == .loopback, now >= client.roundDeadlineMilliseconds ?? now {
-                client.roundDeadlineMilliseconds = nil
+            if link == .loopback, now >= client.roundDeadline ?? now {
+                client.roundDeadline = nil
             }
         }
         guard client.parts.isEmpty else { return }
         // After a refusal, wait before the next round: the home knows of a change that this node has yet to learn.
-        let isRefused = batch.refusedSinceMilliseconds != nil && batch.interruption == nil
+        let isRefused = batch.refusedSince != nil && batch.interruption == nil
         if isRefused { wait(client, now: now) } else { report(.roundEnded, of: client.remote) }
     }
 
@@ -429,7 +429,9 @@ public final class HomeDestination: RemoteDestination {
 
     /// Handles a request whose reply is lost, so that any of its pieces may have run. Writes get UNCERTAIN. A read is
     /// sent again, unless it could then see a write that follows it in the batch; such a read gets CLUSTERDOWN.
-    private func lose(_ part: ForwardingClient.Part, of batch: RemoteBatch, _ client: ForwardingClient, now: Int64) {
+    private func lose(
+        _ part: ForwardingClient.Part, of batch: RemoteBatch, _ client: ForwardingClient, now: MonotonicTime
+    ) {
         var written = PartitionSet()
         for index in part.pieces.reversed() {
             let piece = batch.pieces[index]
@@ -447,24 +449,24 @@ public final class HomeDestination: RemoteDestination {
         }
     }
 
-    private func repeatRound(of batch: RemoteBatch, _ client: ForwardingClient, now: Int64) {
+    private func repeatRound(of batch: RemoteBatch, _ client: ForwardingClient, now: MonotonicTime) {
         client.mustRepeatRound = true
-        batch.refusedSinceMilliseconds = batch.refusedSinceMilliseconds ?? now
+        batch.refusedSince = batch.refusedSince ?? now
     }
 
     // MARK: Changes of the routes
 
-    public func update(_ view: RoutingView, now: Int64) {
+    public func update(_ view: RoutingView, now: MonotonicTime) {
         routes.update(view, now: now)
         adoptRoutes(now: now)
     }
 
-    public func linkOpened(_ link: LinkEnd, now: Int64) {
+    public func linkOpened(_ link: LinkEnd, now: MonotonicTime) {
         routes.linkOpened(link, now: now)
         adoptRoutes(now: now)
     }
 
-    public func linkClosed(_ link: LinkEnd, now: Int64) {
+    public func linkClosed(_ link: LinkEnd, now: MonotonicTime) {
         routes.linkClosed(link, now: now)
         for client in sortedClients(where: { $0.visited.contains(link) }) {
             client.noteClosed(link, held: routes.lastHeld[link.node] ?? .all)
@@ -477,11 +479,11 @@ public final class HomeDestination: RemoteDestination {
     /// home.
     private func sortedClients(where isIncluded: (ForwardingClient) -> Bool) -> [ForwardingClient] {
         clients.values.filter(isIncluded).sorted {
-            ($0.batch?.startMilliseconds ?? 0, $0.id) < ($1.batch?.startMilliseconds ?? 0, $1.id)
+            ($0.batch?.startedAt ?? .zero, $0.id) < ($1.batch?.startedAt ?? .zero, $1.id)
         }
     }
 
-    private func adoptRoutes(now: Int64) {
+    private func adoptRoutes(now: MonotonicTime) {
         for (link, id, question) in exchange(&routes.messages, with: []) {
             switch question {
             case .askVersions(let partitions): post(.askVersions(partitions), id: id, on: link)
@@ -489,48 +491,48 @@ public final class HomeDestination: RemoteDestination {
             }
         }
         renewSubscriptions()
-        if routes.isHandingOver || !waiting.isEmpty { nextTickMilliseconds = min(nextTickMilliseconds, now) }
+        if routes.isHandingOver || !waiting.isEmpty { nextTick = min(nextTick, now) }
     }
 
     /// Advances the handovers, expires overdue requests and retries the waiting clients. `isBusyHere` means that a
     /// script which this loop admitted without forwarding is still running; a handover away from this node waits for
     /// it.
-    public func tick(now: Int64, isBusyHere: Bool) {
-        guard now >= nextTickMilliseconds else { return }
+    public func tick(now: MonotonicTime, isBusyHere: Bool) {
+        guard now >= nextTick else { return }
         routes.advanceHandovers(now: now) { link, partitions in
             let users = sortedClients { $0.uses(link, for: partitions) }
             for client in users where client.batch?.mayBlock == true { cancelWait(of: client.remote, now: now) }
             if routes.view[link.node]?.isFailing == true { withdraw(users, from: link, now: now) }
             return !users.isEmpty || link == .loopback && isBusyHere
         }
-        if now >= nextDeadlineMilliseconds { expire(now: now) }
+        if now >= nextDeadline { expire(now: now) }
         for client in exchange(&waiting, with: []) { report(.roundEnded, of: client.remote) }
         adoptRoutes(now: now)
-        nextTickMilliseconds = routes.isHandingOver ? now + Self.retryMilliseconds : nextDeadlineMilliseconds
+        nextTick = routes.isHandingOver ? now + Self.retryMilliseconds : nextDeadline
     }
 
     /// Cancels the clients' requests at a failing home. The commands that have not started there then run at the next
     /// home, without an error.
-    private func withdraw(_ users: [ForwardingClient], from link: LinkEnd, now: Int64) {
+    private func withdraw(_ users: [ForwardingClient], from link: LinkEnd, now: MonotonicTime) {
         for client in users {
             guard let place = client.parts.firstIndex(where: { $0.link == link }) else { continue }
             probe("a request is withdrawn from a failing home")
-            cancel(place, of: client, deadlineMilliseconds: now + Self.withdrawalMillisecondsMax)
+            cancel(place, of: client, deadline: now + Self.withdrawalMillisecondsMax)
         }
     }
 
-    private func expire(now: Int64) {
-        nextDeadlineMilliseconds = .max
+    private func expire(now: MonotonicTime) {
+        nextDeadline = .distantFuture
         for client in sortedClients(where: { !$0.parts.isEmpty }) {
-            while let place = client.parts.firstIndex(where: { $0.deadlineMilliseconds <= now }) {
+            while let place = client.parts.firstIndex(where: { $0.deadline <= now }) {
                 probe("a home misses the deadline of a request")
                 let link = client.parts[place].link
-                cancel(place, of: client, deadlineMilliseconds: .max)
+                cancel(place, of: client, deadline: .distantFuture)
                 client.overdue.append(link)
                 follow(ForwardedReply(.lost), on: link, client, now: now)
             }
             for part in client.parts {
-                nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, part.deadlineMilliseconds)
+                nextDeadline = min(nextDeadline, part.deadline)
             }
         }
     }

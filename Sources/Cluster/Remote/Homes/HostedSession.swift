@@ -235,7 +235,7 @@ public struct HandoverService {
     private struct Question {
         let link: LinkEnd
         let message: ForwardedMessage
-        let untilMilliseconds: Int64
+        let until: MonotonicTime
     }
 
     private var questions: [Question] = []
@@ -246,18 +246,18 @@ public struct HandoverService {
 
     public var isIdle: Bool { questions.isEmpty }
 
-    public mutating func add(_ message: ForwardedMessage, from link: LinkEnd, now: Int64) {
-        questions.append(Question(link: link, message: message, untilMilliseconds: now + Self.waitMillisecondsMax))
+    public mutating func add(_ message: ForwardedMessage, from link: LinkEnd, now: MonotonicTime) {
+        questions.append(Question(link: link, message: message, until: now + Self.waitMillisecondsMax))
     }
 
     /// Removes the questions that can be answered or have timed out, and returns their answers. `versions` gives a
     /// partition's version vector, or nil while the partition is locked for long.
-    public mutating func answers(now: Int64, versions: (Int) -> VersionVector?) -> [(
+    public mutating func answers(now: MonotonicTime, versions: (Int) -> VersionVector?) -> [(
         link: LinkEnd, message: ForwardedMessage
     )] {
         var messages: [(link: LinkEnd, message: ForwardedMessage)] = []
         questions.removeAll { question in
-            let isLate = now >= question.untilMilliseconds
+            let isLate = now >= question.until
             let answer: ForwardedMessage.Content
             switch question.message.content {
             case .askVersions(let partitions):

@@ -39,13 +39,13 @@ public final class RemoteBatch {
     public internal(set) var interruption: RemoteClient.Interruption?
     /// The command that undoes the batch's blocking pop, in case its client has disconnected.
     public var restitution: [[UInt8]] = []
-    public private(set) var startMilliseconds: Int64 = 0
+    public private(set) var startedAt: MonotonicTime = .zero
     /// The timeout of the batch's command, once that has blocked.
     var timeoutMilliseconds: Int64 = 0
     /// The batch's replies are passed on after each round, which also shows whether the client is still connected.
     public var isSlow = false
     /// Since when the batch has been refused without any of it running; nil if it is not being refused.
-    var refusedSinceMilliseconds: Int64?
+    var refusedSince: MonotonicTime?
     /// The batch has one command, which may wait for an event: a blocking command or WAIT.
     public private(set) var mayBlock = false
     /// A blocking command has waited elsewhere, so its timeout is partly over.
@@ -391,8 +391,8 @@ public final class RemoteBatch {
     }
 
     /// Takes the local replies out of the client's output, where they would overtake the batch's.
-    func close(_ reply: UnsafeMutablePointer<ReplyWriter>, now: Int64) {
-        startMilliseconds = now
+    func close(_ reply: UnsafeMutablePointer<ReplyWriter>, now: MonotonicTime) {
+        startedAt = now
         if !reply.pointee.hasOverflowed { localReplies = reply.pointee.take(from: start.mark)[...] }
         // The client is being disconnected, and its output is gone.
         if reply.pointee.hasOverflowed { hasOverflowed = true }
@@ -562,7 +562,7 @@ public final class RemoteBatch {
         }
         let output = takeOutput(itemCount: count, &random)
         // The time that the client takes to read these replies must not count as time for which the batch was refused.
-        refusedSinceMilliseconds = nil
+        refusedSince = nil
         var kept = ByteBuffer()
         for index in pieces.indices where pieces[index].state != .pending {
             let start = kept.count

@@ -2,6 +2,7 @@
 ///
 /// This is a class to be overridden, because the path of a request has no existentials. All times are monotonic
 /// milliseconds.
+import A2Base
 import A2NodeState
 
 open class RemoteDestination {
@@ -25,21 +26,21 @@ open class RemoteDestination {
 
     /// Sends or answers pending pieces; the first pending piece is always one for this destination. Exactly one
     /// `roundEnded` follows. A round that answers nothing must not end at once.
-    open func startRound(of batch: RemoteBatch, for client: RemoteClient, now: Int64) {}
+    open func startRound(of batch: RemoteBatch, for client: RemoteClient, now: MonotonicTime) {}
 
     /// Ends the round of a blocking command early. Its piece becomes pending only once it is known not to have run.
-    open func cancelWait(of client: RemoteClient, now: Int64) {}
+    open func cancelWait(of client: RemoteClient, now: MonotonicTime) {}
 
     /// Call when the connection closes during a round, so that commands that are still queued need not start.
     /// `isExpelled`: this node closes the connection, rather than the client.
-    open func abandon(_ client: RemoteClient, isExpelled: Bool, now: Int64) {}
+    open func abandon(_ client: RemoteClient, isExpelled: Bool, now: MonotonicTime) {}
 
     /// Call when `RemoteClient.broadcast` has changed. If `isAwaited`, returns the targets that have to confirm the
     /// change. Otherwise the client's whole cache is invalidated once the other nodes have the change.
     open func subscribe(_ client: RemoteClient, isAwaited: Bool) -> [RemoteBatch.Target] { [] }
 
     /// Frees the client's state. Call when the client has disconnected, and its last batch has ended.
-    open func release(_ client: RemoteClient, now: Int64) {}
+    open func release(_ client: RemoteClient, now: MonotonicTime) {}
 }
 
 extension Node {

@@ -15,7 +15,7 @@ import A2RESP
 public final class RemoteSession {
     public enum Event {
         /// The client's command waits for an event. Call `unblock` at the deadline.
-        case blocked(untilMilliseconds: Int64)
+        case blocked(until: MonotonicTime)
         /// The replies to the first commands of the batch. The others run after `resume`.
         case progressed(output: [UInt8])
         /// The batch has ended. `output` has its remaining replies, or is nil if they need too much memory. The loop
@@ -153,7 +153,7 @@ public final class RemoteSession {
 
     /// Starts the open batch. The client runs nothing more until that has completed.
     /// `waitedMilliseconds` count toward the timeout of a blocking command.
-    public func send(from caller: Caller, waitedMilliseconds: Int64 = 0, now: Int64) {
+    public func send(from caller: Caller, waitedMilliseconds: Int64 = 0, now: MonotonicTime) {
         guard let (client, batch) = open.take() else { preconditionFailure("no batch is open") }
         precondition(client.batch == nil, "a client has two batches under way")
         assert(client.id == caller.session.pointee.id, "a client sends the batch of another")
@@ -175,7 +175,7 @@ public final class RemoteSession {
 
     /// Ends the wait of the client's blocking command or WAIT with `interruption`. If the destination has served the
     /// command meanwhile, the client gets that reply instead.
-    public func unblock(_ id: UInt64, _ interruption: RemoteClient.Interruption, now: Int64) {
+    public func unblock(_ id: UInt64, _ interruption: RemoteClient.Interruption, now: MonotonicTime) {
         guard let client = clients[id], let batch = client.batch, batch.mayBlock else { return }
         if case .diversion = batch.interruption { batch.interruption = interruption }
         guard batch.interruption == nil else { return }
@@ -185,7 +185,7 @@ public final class RemoteSession {
 
     /// Redirects the blocked commands of the databases that `migration` diverts to the Redis server. Returns whether
     /// all commands of this loop for these databases have left this cluster. Call again until then.
-    public func divert(_ migration: MigrationView, now: Int64) -> Bool {
+    public func divert(_ migration: MigrationView, now: MonotonicTime) -> Bool {
         var isDrained = true
         for (id, client) in clients.sorted(by: { $0.key < $1.key }) {
             guard let batch = client.batch, migration.diverts(batch.context.database) else { continue }
@@ -200,7 +200,7 @@ public final class RemoteSession {
 
     /// Continues the batch once the client has read the replies of `progressed`. Returns false if the batch was
     /// revoked, so that its rest must not run.
-    public func resume(_ id: UInt64, now: Int64) -> Bool {
+    public func resume(_ id: UInt64, now: MonotonicTime) -> Bool {
         guard let client = clients[id], case .backpressured = client.stage else { return true }
         guard client.batch?.isRevoked != true else { return false }
         advance(client, now: now)
@@ -213,7 +213,7 @@ public final class RemoteSession {
 
     /// Stops the commands of the client's batch that have not started. Call when this node closes the client's
     /// connection, for example because its user was deleted.
-    public func expel(_ id: UInt64, now: Int64) {
+    public func expel(_ id: UInt64, now: MonotonicTime) {
         revoke(id)
         guard let client = clients[id], case .inRound(let destination) = client.stage else { return }
         destination.abandon(client, isExpelled: true, now: now)
@@ -221,7 +221,7 @@ public final class RemoteSession {
 
     /// Call when the client has disconnected. The writes of its batch still run, except those that may block, that are
     /// waiting for the client to read earlier replies, or that are queued behind slow commands.
-    public func forget(_ id: UInt64, now: Int64) {
+    public func forget(_ id: UInt64, now: MonotonicTime) {
         guard !clients.isEmpty, let client = clients[id] else { return }
         client.address = nil
         if case .backpressured = client.stage { revoke(id) }
@@ -231,7 +231,7 @@ public final class RemoteSession {
     }
 
     /// Continues the batches whose rounds have ended, and returns the events that the loop has to pass to its clients.
-    public func takeEvents(now: Int64) -> [(client: ClientAddress, event: Event)] {
+    public func takeEvents(now: MonotonicTime) -> [(client: ClientAddress, event: Event)] {
         while let destination = destinations.first(where: { !$0.reports.isEmpty }) {
             for (client, report) in exchange(&destination.reports, with: []) {
                 switch report {
@@ -242,8 +242,8 @@ public final class RemoteSession {
                     guard let batch = client.batch, batch.mayBlock else { continue }
                     batch.timeoutMilliseconds = timeoutMilliseconds
                     // Add one, because the first millisecond was partly over.
-                    let end = batch.startMilliseconds + min(timeoutMilliseconds, 1 << 60) + 1
-                    post(.blocked(untilMilliseconds: timeoutMilliseconds > 0 ? end : .max), to: client)
+                    let end = batch.startedAt + min(timeoutMilliseconds, 1 << 60) + 1
+                    post(.blocked(until: timeoutMilliseconds > 0 ? end : .distantFuture), to: client)
                 case .invalidated(let keys): post(.invalidated(keys: keys), to: client)
                 }
             }
@@ -255,7 +255,7 @@ public final class RemoteSession {
         if let address = client.address { events.append((address, event)) }
     }
 
-    private func advance(_ client: RemoteClient, now: Int64) {
+    private func advance(_ client: RemoteClient, now: MonotonicTime) {
         client.stage = .betweenRounds
         client.batch?.answerIfInterrupted()
         if client.address == nil { client.batch = client.batch?.remainderWithoutClient }

@@ -54,12 +54,12 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     var disputes = Disputes()
     /// By link number: when the next round is due, and whether the last one is paced, that is, limited to a small share
     /// of CPU time. It is never iterated, so that hash order has no effect.
-    private var rounds: [Int: (dueMilliseconds: Int64, isPaced: Bool)] = [:]
+    private var rounds: [Int: (due: MonotonicTime, isPaced: Bool)] = [:]
 
     /// The partitions that had a quarantined write at startup, which are not compared for the first minute. This node
     /// may have copied such a partition from a peer that skipped the write, and must then wait for that peer's repair.
     private let quarantined: PartitionSet
-    private lazy var repairsDueMilliseconds = network.now.monotonicMilliseconds + 60_000
+    private lazy var repairsDue = network.now.monotonic + 60_000
 
     init(_ replicator: Replicator<Locking>) {
         network = replicator.network
@@ -80,7 +80,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     func compares(_ partition: Int) -> Bool {
         network.holdings.own.confirmed.contains(partition) && !node.parked.contains(partition)
             && !node.quarantine.repairs.contains { $0.partition == partition }
-            && (!quarantined.contains(partition) || network.now.monotonicMilliseconds >= repairsDueMilliseconds)
+            && (!quarantined.contains(partition) || network.now.monotonic >= repairsDue)
     }
 
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {
@@ -117,11 +117,11 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     func tick(_ now: Moment) {
         let interval = settings.timing.antiEntropyMilliseconds
         for link in network.downstreams where interval > 0 {
-            guard let due = rounds[link.number]?.dueMilliseconds else {
-                rounds[link.number] = (now.monotonicMilliseconds + interval, true)
+            guard let due = rounds[link.number]?.due else {
+                rounds[link.number] = (now.monotonic + interval, true)
                 continue
             }
-            if due <= now.monotonicMilliseconds { startComparison(link, isPaced: true, now) }
+            if due <= now.monotonic { startComparison(link, isPaced: true, now) }
         }
         surveys.earnCredit(now)
         let hasCredit = surveys.hasCredit
@@ -130,12 +130,12 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         advanceComparisons(hasCredit: hasCredit, now)
     }
 
-    func nextTickMilliseconds(_ now: Moment) -> Int64 { surveys.nextMilliseconds(now) ?? .max }
+    func nextTick(_ now: Moment) -> MonotonicTime { surveys.nextDue(now) ?? .distantFuture }
 
     /// Starts a round of anti-entropy by asking the peer for the digests of all partitions. `isPaced` limits the
     /// round's CPU time; it is false for A2.SYNC.
     func startComparison(_ link: PeerLink, isPaced: Bool, _ now: Moment) {
-        rounds[link.number] = (now.monotonicMilliseconds + settings.timing.antiEntropyMilliseconds, isPaced)
+        rounds[link.number] = (now.monotonic + settings.timing.antiEntropyMilliseconds, isPaced)
         network.counters.digestRounds &+= 1
         network.holdings.own.confirmed.intersection(link.receiving.question.theirs?.confirmed ?? .all).forEach {
             // The peer sends no total for a partition that was never written.
@@ -149,7 +149,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     private func advanceComparisons(hasCredit: Bool, _ now: Moment) {
         let partitions = node.partitions
         comparisons.running.removeAll { comparison in
-            guard comparison.isFinished || comparison.deadlineMilliseconds <= now.monotonicMilliseconds else {
+            guard comparison.isFinished || comparison.deadline <= now.monotonic else {
                 return false
             }
             let index = comparison.partition
@@ -163,7 +163,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
                 let versions = replicator.executor.sliceUnlessParked(of: index, start)
             else { continue }
             comparisons.running.append(
-                .init(link: number, partition: index, buckets: buckets, versions: versions, deadlineMilliseconds: 0))
+                .init(link: number, partition: index, buckets: buckets, versions: versions, deadline: .zero))
             let level = DigestRequest.Level.buckets(partition: index, count: count, salt: buckets.salt, wanted: [])
             ask(level, in: comparisons.running.count - 1, link, now)
         }
@@ -186,8 +186,8 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
         var request = request(level, now)
         request.versions = comparisons.running[comparison].versions
         comparisons.running[comparison].questions.append((request.request, level, false))
-        comparisons.running[comparison].deadlineMilliseconds =
-            now.monotonicMilliseconds + KeyComparisons.patienceMilliseconds
+        comparisons.running[comparison].deadline =
+            now.monotonic + KeyComparisons.patienceMilliseconds
         link.send(.digestRequest(request))
     }
 

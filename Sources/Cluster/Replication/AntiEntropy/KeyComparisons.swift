@@ -14,7 +14,7 @@ struct KeyComparisons {
         /// The partition's version vector at the start of the comparison. The partition records the keys of all later
         /// writes.
         let versions: VersionVector
-        var deadlineMilliseconds: Int64
+        var deadline: MonotonicTime
         /// The requests whose answers have not been compared. `isAnswered` keeps a peer from causing a second survey.
         var questions: [(request: UInt64, level: DigestRequest.Level, isAnswered: Bool)] = []
         /// The disputed keys for which this node takes the peer's value where the stamps are equal. `awaitedStateCount`
@@ -27,7 +27,7 @@ struct KeyComparisons {
 
     private struct History {
         /// When the partition was last compared. If it never was (`isCompared` is false), when its first round began.
-        var milliseconds: Int64
+        var comparedAt: MonotonicTime
         var isCompared: Bool
     }
 
@@ -102,11 +102,11 @@ struct KeyComparisons {
 
     mutating func noteRound(of partition: Int, _ now: Moment) {
         histories[partition] =
-            histories[partition] ?? History(milliseconds: now.monotonicMilliseconds, isCompared: false)
+            histories[partition] ?? History(comparedAt: now.monotonic, isCompared: false)
     }
 
     mutating func noteCompared(_ partition: Int, _ now: Moment) {
-        histories[partition] = History(milliseconds: now.monotonicMilliseconds, isCompared: true)
+        histories[partition] = History(comparedAt: now.monotonic, isCompared: true)
     }
 
     /// Forgets when each partition was last compared. Call when a partition may have lost its other holders: nothing
@@ -115,7 +115,7 @@ struct KeyComparisons {
 
     func oldestAge(among partitions: PartitionSet, _ now: Moment) -> (milliseconds: Int64, areAllCompared: Bool) {
         let known = partitions.array.compactMap { histories[$0] }
-        guard let oldest = known.map(\.milliseconds).min() else { return (0, false) }
-        return (now.monotonicMilliseconds - oldest, known.allSatisfy(\.isCompared))
+        guard let oldest = known.map(\.comparedAt).min() else { return (0, false) }
+        return (now.monotonic - oldest, known.allSatisfy(\.isCompared))
     }
 }

@@ -21,8 +21,8 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
     let kinds: [MessageKind] = []
     private let replicator: Replicator<Locking>
     private let freshness: FreshnessCheck<Locking>
-    private var dueMilliseconds = Int64.max
-    private var adoptionMilliseconds = Int64.min
+    private var due = MonotonicTime.distantFuture
+    private var nextAdoption = MonotonicTime.distantPast
     /// The skipped writes and the open links at the time when the node last began to catch up.
     private var known: (writes: Set<Culprit>, links: Set<Int>) = ([], [])
 
@@ -39,15 +39,15 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
 
     func handle(_ event: PeerEvent, _ now: Moment) {}
 
-    func nextTickMilliseconds(_ now: Moment) -> Int64 { dueMilliseconds }
+    func nextTick(_ now: Moment) -> MonotonicTime { due }
 
     func tick(_ now: Moment) {
-        if now.monotonicMilliseconds >= adoptionMilliseconds { adoptRepairsOfPeers(now) }
+        if now.monotonic >= nextAdoption { adoptRepairsOfPeers(now) }
         let overtaken = node.quarantine.overtakenPartitions
         for partition in overtaken { replicator.executor.withdrawRepairs(in: partition) }
         let repairs = node.quarantine.repairs
-        dueMilliseconds =
-            repairs.isEmpty && overtaken.isEmpty ? .max : now.monotonicMilliseconds + Self.pollMilliseconds
+        due =
+            repairs.isEmpty && overtaken.isEmpty ? .distantFuture : now.monotonic + Self.pollMilliseconds
         guard !repairs.isEmpty else { return }
         let hasCurrentValues = catchUp(before: Set(repairs.map(\.culprit).filter(\.isWrite)))
         guard hasTurn(now), !node.isStarting, isInService else { return }
@@ -79,7 +79,7 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func adoptRepairsOfPeers(_ now: Moment) {
-        adoptionMilliseconds = now.monotonicMilliseconds + 1000
+        nextAdoption = now.monotonic + 1000
         for member in network.members.present {
             guard let figures = node.health.lastReport(of: member.replica)?.figures else { continue }
             node.quarantine.adopt(figures, position: node.backlog.end) { replicator.executor.versions($0) }

@@ -48,12 +48,12 @@ struct SurveyScheduler {
     private var lastRequest: UInt64 = 0
     private var current: Job?
     private var jobs: ArraySlice<Job> = []
-    /// Jobs that wait until their partition's version vector covers `versions`, but no longer than `untilMilliseconds`.
-    private var waiting: [(job: Job, versions: VersionVector, untilMilliseconds: Int64)] = []
+    /// Jobs that wait until their partition's version vector covers `versions`, but no longer than `until`.
+    private var waiting: [(job: Job, versions: VersionVector, until: MonotonicTime)] = []
     private var rounds: [Round] = []
     /// Steps that paced rounds may still take; negative while they pause.
     private var creditSteps = burstSteps
-    private var creditedMilliseconds: Int64?
+    private var creditedAt: MonotonicTime?
 
     mutating func makeRequestNumber() -> UInt64 {
         lastRequest &+= 1
@@ -66,7 +66,7 @@ struct SurveyScheduler {
 
     mutating func add(_ job: Job, after versions: VersionVector, _ now: Moment) {
         guard waiting.count < Self.waitingJobsMax else { return }
-        waiting.append((job, versions, now.monotonicMilliseconds + Self.waitMillisecondsMax))
+        waiting.append((job, versions, now.monotonic + Self.waitMillisecondsMax))
     }
 
     /// Schedules the waiting jobs whose writes have arrived. Returns the jobs that have timed out.
@@ -75,7 +75,7 @@ struct SurveyScheduler {
         for entry in exchange(&waiting, with: []) {
             if versions(entry.job.partition).covers(entry.versions) {
                 add(entry.job)
-            } else if entry.untilMilliseconds <= now.monotonicMilliseconds {
+            } else if entry.until <= now.monotonic {
                 overdue.append(entry.job)
             } else {
                 waiting.append(entry)
@@ -88,8 +88,8 @@ struct SurveyScheduler {
     var hasCredit: Bool { creditSteps > 0 }
 
     mutating func earnCredit(_ now: Moment) {
-        let passed = now.monotonicMilliseconds - (creditedMilliseconds ?? now.monotonicMilliseconds)
-        creditedMilliseconds = now.monotonicMilliseconds
+        let passed = now.monotonic - (creditedAt ?? now.monotonic)
+        creditedAt = now.monotonic
         creditSteps = min(creditSteps + Int(passed) * Self.pacedStepsPerMillisecond, Self.burstSteps)
     }
 
@@ -134,12 +134,12 @@ struct SurveyScheduler {
     private static let pauseMillisecondsMax = 600_000
 
     /// The monotonic time at which there is work again; nil if no job or round is pending.
-    func nextMilliseconds(_ now: Moment) -> Int64? {
+    func nextDue(_ now: Moment) -> MonotonicTime? {
         if current != nil || !jobs.isEmpty || rounds.contains(where: { !$0.isPaced }) {
-            return now.monotonicMilliseconds
+            return now.monotonic
         }
         if rounds.isEmpty { return nil }
         let pause = creditSteps > 0 ? 0 : -creditSteps / Self.pacedStepsPerMillisecond + 1
-        return (creditedMilliseconds ?? now.monotonicMilliseconds) + Int64(pause)
+        return (creditedAt ?? now.monotonic) + Int64(pause)
     }
 }

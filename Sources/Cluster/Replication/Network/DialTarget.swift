@@ -27,7 +27,7 @@ struct DialTarget {
     /// The address comes from the configuration, and was not learned from a member.
     let isSeed: Bool
     var state = State.waiting
-    var nextDialMilliseconds: Int64 = 0
+    var nextDial: MonotonicTime = .zero
     var backoff: Backoff
     /// The node that last answered at this address; nil if none has.
     var peer: PeerIdentity?

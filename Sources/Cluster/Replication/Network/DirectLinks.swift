@@ -67,12 +67,12 @@ struct DirectLinks {
 
     private struct Dial {
         enum Stage: Equatable {
-            case due(milliseconds: Int64)
+            case due(time: MonotonicTime)
             case opening, open
         }
 
         let purpose: LinkPurpose
-        var stage = Stage.due(milliseconds: 0)
+        var stage = Stage.due(time: .zero)
         var backoff = Backoff(millisecondsMin: 50, millisecondsMax: 1000)
     }
 
@@ -121,7 +121,7 @@ struct DirectLinks {
             if dial.purpose == target.purpose {
                 dials[node][index] = Dial(purpose: dial.purpose, stage: .open)
             } else if case .due = dial.stage {
-                dials[node][index].stage = .due(milliseconds: 0)
+                dials[node][index].stage = .due(time: .zero)
             }
         }
     }
@@ -130,20 +130,20 @@ struct DirectLinks {
         let node = Int(target.node)
         guard let index = dials[node].firstIndex(where: { $0.purpose == target.purpose }) else { return }
         let delay = dials[node][index].backoff.failed(&random)
-        dials[node][index].stage = .due(milliseconds: now.monotonicMilliseconds + delay)
+        dials[node][index].stage = .due(time: now.monotonic + delay)
     }
 
     /// Marks the direct links to `peer` that are due as opening, and returns them with the time at which the next one
-    /// is due (`.max` if none is waiting).
-    mutating func takeDue(to peer: UInt8, from own: UInt8, _ now: Moment) -> (due: [Target], nextMilliseconds: Int64) {
+    /// is due (`.distantFuture` if none is waiting).
+    mutating func takeDue(to peer: UInt8, from own: UInt8, _ now: Moment) -> (due: [Target], nextDue: MonotonicTime) {
         let node = Int(peer)
         for purpose in wanted.dropFirst(dials[node].count) { dials[node].append(Dial(purpose: purpose)) }
         var due: [Target] = []
-        var next = Int64.max
+        var next = MonotonicTime.distantFuture
         for (index, dial) in dials[node].enumerated() {
-            guard case .due(let milliseconds) = dial.stage, dial.purpose != .votes || own < peer else { continue }
-            if milliseconds > now.monotonicMilliseconds {
-                next = min(next, milliseconds)
+            guard case .due(let time) = dial.stage, dial.purpose != .votes || own < peer else { continue }
+            if time > now.monotonic {
+                next = min(next, time)
             } else if dial.purpose == .votes || dials[node].count(where: { $0.stage == .opening }) < Self.openingMax {
                 dials[node][index].stage = .opening
                 due.append(Target(node: peer, purpose: dial.purpose))
@@ -181,14 +181,14 @@ extension PeerNetwork {
 
     /// Announces changes of `DirectPeers`, and dials the direct links that are due. Returns the monotonic time of the
     /// next dial.
-    func maintainDirectLinks(_ now: Moment) -> Int64 {
+    func maintainDirectLinks(_ now: Moment) -> MonotonicTime {
         if directLinks.noteState(tableVersion: members.version, node: nodeID, isStaying: membership.isStaying) {
             actions.append(.direct(.peers(directPeers)))
         }
-        var next = Int64.max
+        var next = MonotonicTime.distantFuture
         for link in upstreams where formation.isMember {
             guard let node = link.peer?.node, node != nodeID, let address = ownAddress(ofPeerOn: link) else { continue }
-            let (due, nextMilliseconds) = directLinks.takeDue(to: node, from: nodeID, now)
+            let (due, nextDue) = directLinks.takeDue(to: node, from: nodeID, now)
             for direct in due {
                 if let helper = link.helper {
                     dial(Tunnels.Request(target: direct.number, helper: helper, destination: node), now)
@@ -196,7 +196,7 @@ extension PeerNetwork {
                     actions.append(.dial(target: direct.number, address: address))
                 }
             }
-            next = min(next, nextMilliseconds)
+            next = min(next, nextDue)
         }
         return next
     }

@@ -16,7 +16,7 @@ final class LinkCompression {
     private var places: [(original: Range<Int>, sent: Range<Int>)] = []
     private var expanded = ByteBuffer()
     private var creditBytes = 0
-    private var creditedMilliseconds: Int64 = 0
+    private var creditedAt: MonotonicTime = .zero
 
     private static let messageBytesMin = 384
     private static let ratioMax = 32
@@ -30,7 +30,7 @@ final class LinkCompression {
     static func admits(_ kind: MessageKind?) -> Bool { kind == .frames || kind == .piece }
 
     func beginTurn(_ now: Moment) {
-        let passed = now.monotonicMilliseconds - exchange(&creditedMilliseconds, with: now.monotonicMilliseconds)
+        let passed = now.monotonic - exchange(&creditedAt, with: now.monotonic)
         creditBytes = min(creditBytes + Int(min(max(passed, 0), 1000)) * Self.bytesPerMillisecond, Self.creditBytesMax)
         if !places.isEmpty { forgetRecent() }
     }

@@ -8,7 +8,7 @@ struct RemovalNotice {
     let author: Replica
     /// The row of the member table that records the removal.
     let entry: MemberEntry
-    let monotonicMilliseconds: Int64
+    let time: MonotonicTime
 }
 
 /// This node's latest write in each partition, and a backlog position after all of them.
@@ -64,13 +64,13 @@ struct MembershipState {
     mutating func addNotice(_ entry: MemberEntry, by author: Replica, _ now: Moment) {
         forgetNotice(of: author)
         removalNotices.append(
-            RemovalNotice(author: author, entry: entry, monotonicMilliseconds: now.monotonicMilliseconds))
+            RemovalNotice(author: author, entry: entry, time: now.monotonic))
     }
 
     mutating func forgetNotice(of author: Replica) { removalNotices.removeAll { $0.author == author } }
 
-    mutating func forgetNotices(before monotonicMilliseconds: Int64) {
-        removalNotices.removeAll { $0.monotonicMilliseconds < monotonicMilliseconds }
+    mutating func forgetNotices(before time: MonotonicTime) {
+        removalNotices.removeAll { $0.time < time }
     }
 
     /// Clears the notices and returns their rows of the member table.

@@ -27,7 +27,7 @@ final class PeerLink {
     /// The channels in which large messages are queued and reassembled.
     let stream = ChannelBuffer()
     let bulk = ChannelBuffer()
-    let openedMilliseconds: Int64
+    let openedAt: MonotonicTime
     /// The version of the member table when the link was opened.
     let tableAtOpening: UInt64
     /// The other end's address, which the log uses until the node has identified itself.
@@ -65,8 +65,8 @@ final class PeerLink {
     var hasIntroduced = false
     var isIntroduced = false
     /// The monotonic time of the other end's last sign of life: sending data or draining blocked output.
-    var heardMilliseconds: Int64
-    /// This node has stopped reading the link since `heardMilliseconds`, to let its own log catch up.
+    var lastHeard: MonotonicTime
+    /// This node has stopped reading the link since `lastHeard`, to let its own log catch up.
     var wasPausedForLog = false
     /// The bytes that have been decompressed, or released from `relayInbox`, since the last delivery began.
     var expandedBytes = 0
@@ -81,7 +81,7 @@ final class PeerLink {
     /// The connection did not take all of the output when it was last tried.
     var waitsForRoom = false
     /// When the connection last failed to take all of the output.
-    var congestedMilliseconds = Int64.min
+    var congestedAt = MonotonicTime.distantPast
     /// The peer's last heartbeat said that some member no longer counts that peer as a member.
     var isShutOut = false
 
@@ -102,8 +102,8 @@ final class PeerLink {
         self.handshake = handshake
         self.sealed = sealed
         self.place = place
-        openedMilliseconds = now.monotonicMilliseconds
-        heardMilliseconds = now.monotonicMilliseconds
+        openedAt = now.monotonic
+        lastHeard = now.monotonic
         output = .allocate(capacity: 1)
         output.initialize(to: ByteBuffer(capacity: 4096))
     }

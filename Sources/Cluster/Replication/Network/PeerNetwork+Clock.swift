@@ -12,8 +12,8 @@ extension PeerNetwork {
     /// Passes the wall clock in the link's latest message to the cluster's clock.
     func hearClock(showing time: UnixTime, on link: PeerLink, _ now: Moment) {
         guard let peer = link.peer else { return }
-        let earliest = link.receiving.heartbeatDelay.earliestSentMilliseconds ?? link.openedMilliseconds
-        clock.hear(peer.node, showing: time, sentAfter: MonotonicTime(milliseconds: earliest), now)
+        let earliest = link.receiving.heartbeatDelay.earliestSentAt ?? link.openedAt
+        clock.hear(peer.node, showing: time, sentAfter: earliest, now)
     }
 
     func isTooFarAhead(_ stamp: Stamp, _ now: Moment) -> Bool { stamp > clock.latestFollowed(now) }
@@ -45,7 +45,7 @@ extension PeerNetwork {
     }
 
     private func complainOfStamps(_ latest: Stamp, _ link: PeerLink, _ now: Moment) {
-        guard let peer = link.peer, let withheld = complaints.stamps.note(nowMilliseconds: now.monotonicMilliseconds)
+        guard let peer = link.peer, let withheld = complaints.stamps.note(now: now.monotonic)
         else { return }
         let lead = (latest.unixMilliseconds - now.unixMilliseconds) / 1000
         log(
@@ -62,21 +62,21 @@ extension PeerNetwork {
 /// A peer's clock that is set back differs from a queue in the order of the times: only then does a heartbeat have an
 /// earlier time than the one before it.
 struct HeartbeatDelay {
-    private var last: (sentUnixMilliseconds: Int64, heardMilliseconds: Int64)?
+    private var last: (sentUnixMilliseconds: Int64, lastHeard: MonotonicTime)?
     /// How much longer the last heartbeat took than the fastest one.
     private(set) var delayMilliseconds: Int64 = 0
     /// The earliest monotonic time at which the last heartbeat may have been sent; nil without `begin`.
-    private(set) var earliestSentMilliseconds: Int64?
+    private(set) var earliestSentAt: MonotonicTime?
     /// A fence of this node, and a monotonic time at which no later one had been issued.
-    private var awaited: (fenceTick: UInt64, milliseconds: Int64)?
+    private var awaited: (fenceTick: UInt64, time: MonotonicTime)?
 
     /// Clocks whose rates differ by up to one part in this many add no delay. See `noteFence` for faster slews.
     private static let slewDivisor: Int64 = 60
 
-    /// Records the first reading of the peer's clock, which was sent after the link opened at `openedMilliseconds`.
-    mutating func begin(unixMilliseconds: Int64, openedMilliseconds: Int64, _ now: Moment) {
+    /// Records the first reading of the peer's clock, which was sent after the link opened at `openedAt`.
+    mutating func begin(unixMilliseconds: Int64, openedAt: MonotonicTime, _ now: Moment) {
         note(unixMilliseconds: unixMilliseconds, now)
-        earliestSentMilliseconds = openedMilliseconds
+        earliestSentAt = openedAt
     }
 
     /// Limits the delay of the last heartbeat, which was sent after the fence of this node that it names. That takes no
@@ -84,28 +84,28 @@ struct HeartbeatDelay {
     mutating func noteFence(namedTick: UInt64, ownTick: UInt64, _ now: Moment) {
         if let awaited {
             guard namedTick > awaited.fenceTick else { return }
-            delayMilliseconds = min(delayMilliseconds, now.monotonicMilliseconds - awaited.milliseconds)
-            earliestSentMilliseconds = max(earliestSentMilliseconds ?? .min, awaited.milliseconds)
+            delayMilliseconds = min(delayMilliseconds, now.monotonic - awaited.time)
+            earliestSentAt = max(earliestSentAt ?? .distantPast, awaited.time)
         }
-        awaited = (max(ownTick, namedTick), now.monotonicMilliseconds)
+        awaited = (max(ownTick, namedTick), now.monotonic)
     }
 
     /// Records a heartbeat that was sent at the peer's `unixMilliseconds`.
     mutating func note(unixMilliseconds: Int64, _ now: Moment) {
         let sent = min(max(unixMilliseconds, 0), 1 << 44)
         if let last, sent >= last.sentUnixMilliseconds {
-            let passed = now.monotonicMilliseconds - last.heardMilliseconds
+            let passed = now.monotonic - last.lastHeard
             let growth = passed - passed / Self.slewDivisor - (sent - last.sentUnixMilliseconds)
             delayMilliseconds = max(delayMilliseconds + growth, 0)
             // A step of the peer's clock, in either direction, does not say how much later this heartbeat was sent.
-            if let earliest = earliestSentMilliseconds, case let later = earliest + sent - last.sentUnixMilliseconds,
-                later <= now.monotonicMilliseconds
+            if let earliest = earliestSentAt, case let later = earliest + sent - last.sentUnixMilliseconds,
+                later <= now.monotonic
             {
-                earliestSentMilliseconds = later
+                earliestSentAt = later
             }
         } else {
             delayMilliseconds = 0
         }
-        last = (sent, now.monotonicMilliseconds)
+        last = (sent, now.monotonic)
     }
 }

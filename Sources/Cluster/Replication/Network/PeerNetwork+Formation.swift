@@ -29,7 +29,7 @@ extension PeerNetwork {
     func askContacts(_ now: Moment) {
         for address in formation.addresses { addTarget(address) }
         for index in targets.indices where formation.isDue(targets[index].address) {
-            targets[index].nextDialMilliseconds = now.monotonicMilliseconds
+            targets[index].nextDial = now.monotonic
         }
     }
 
@@ -47,7 +47,7 @@ extension PeerNetwork {
         for index in targets.indices where !targets[index].isUnreachable {
             targets[index].finding = .nothingWrong
             targets[index].backoff.succeeded()
-            targets[index].nextDialMilliseconds = now.monotonicMilliseconds
+            targets[index].nextDial = now.monotonic
         }
     }
 
@@ -66,7 +66,7 @@ extension PeerNetwork {
         incarnation = newNonce()
         storedMembersVersion = 0
         storedResumePoints = []
-        nextResumePointsMilliseconds = 0
+        nextResumePoints = .zero
         resetMembership()
         forgetRuns()
         forgetRival()
@@ -140,7 +140,7 @@ extension PeerNetwork {
         guard formation.isWaiting else { return }
         if let target = link.target {
             formation.note(theirs, from: targets[target].address)
-            targets[target].nextDialMilliseconds = now.monotonicMilliseconds + 5 * settings.timing.dialMillisecondsMin
+            targets[target].nextDial = now.monotonic + 5 * settings.timing.dialMillisecondsMin
         } else if formation.noteDialler(theirs) {
             dialAtOnce(theirs.identity, now)
         }

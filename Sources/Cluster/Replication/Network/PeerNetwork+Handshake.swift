@@ -254,14 +254,14 @@ extension PeerNetwork {
     ) {
         if refusal.code == .oneself, let target = link.target, targets[target].isSelf {
             // Another node may have this address later.
-            targets[target].nextDialMilliseconds =
-                now.monotonicMilliseconds + targets[target].backoff.refused(&random)
+            targets[target].nextDial =
+                now.monotonic + targets[target].backoff.refused(&random)
             return
         }
         if refusal.code == .probingOtherRun {
             // This refusal is a normal part of a restart after a power failure, so it is not logged.
             guard let target = link.target else { return }
-            targets[target].nextDialMilliseconds = now.monotonicMilliseconds + settings.timing.dialMillisecondsMin
+            targets[target].nextDial = now.monotonic + settings.timing.dialMillisecondsMin
             guard isTheirs, isProved else { return }
             targets[target].finding = .refusesAsDuplicate
             targets[target].complaint = refusal.text
@@ -285,7 +285,7 @@ extension PeerNetwork {
             isPassing = true
         }
         let delay = isPassing ? targets[target].backoff.failed(&random) : targets[target].backoff.refused(&random)
-        targets[target].nextDialMilliseconds = now.monotonicMilliseconds + delay
+        targets[target].nextDial = now.monotonic + delay
         complain(target, isTheirs ? "a peer refused the link: \(text)" : text)
     }
 
@@ -382,8 +382,8 @@ extension PeerNetwork {
 
     /// Persists how far each peer's backlog is durable here, once a second if it has advanced.
     func keepResumePoints(_ now: Moment) {
-        guard now.monotonicMilliseconds >= nextResumePointsMilliseconds else { return }
-        nextResumePointsMilliseconds = now.monotonicMilliseconds + 1000
+        guard now.monotonic >= nextResumePoints else { return }
+        nextResumePoints = now.monotonic + 1000
         noteRuns()
         guard node.backlog.log != nil else { return }
         let points = resumePoints { $0.resumeOnDisk }

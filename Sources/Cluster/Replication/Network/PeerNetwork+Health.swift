@@ -20,7 +20,7 @@ extension PeerNetwork {
         if health.isSignDue(settings, now) {
             let isRare = interval > settings.timing.heartbeatIdleMilliseconds
             for link in links where link.isEstablished && link.unsentByteCount == 0 {
-                if keepsUnread(link) { link.heardMilliseconds = now.monotonicMilliseconds } else if !isRare { continue }
+                if keepsUnread(link) { link.lastHeard = now.monotonic } else if !isRare { continue }
                 link.send(.alive)
             }
         }
@@ -147,7 +147,7 @@ extension PeerNetwork {
     private func expelExpiredMembers(_ now: Moment) {
         let limit = settings.timing.stabilityMilliseconds
         guard limit > 0 else { return }
-        for dead in health.takeDead(before: now.monotonicMilliseconds - limit).compactMap(members.current) {
+        for dead in health.takeDead(before: now.monotonic - limit).compactMap(members.current) {
             if holdings.isSpread, case let count = node.cluster.holdings.view.partitionsHeldOnly(by: dead.node).count,
                 count > 0
             {
@@ -190,41 +190,41 @@ struct HealthWatch {
     /// Some member lacks a link with this node; nil before the first round.
     var isMemberAway: Bool?
     private var watchedVersion: UInt64?
-    private var nextMilliseconds: Int64 = 0
-    private var nextSignMilliseconds: Int64 = 0
-    private var nextStallReportMilliseconds: Int64 = 0
-    private var deaths: [(replica: Replica, monotonicMilliseconds: Int64)] = []
+    private var nextDue: MonotonicTime = .zero
+    private var nextSign: MonotonicTime = .zero
+    private var nextStallReport: MonotonicTime = .zero
+    private var deaths: [(replica: Replica, time: MonotonicTime)] = []
 
     /// Whether the failure detector runs now: ten times a second, and after each change of the members, because a
     /// member that is not watched yet counts as failed.
     mutating func startRound(_ now: Moment, membersVersion: UInt64) -> Bool {
         let isOutdated = exchange(&watchedVersion, with: membersVersion) != membersVersion
-        guard isOutdated || now.monotonicMilliseconds >= nextMilliseconds else { return false }
-        nextMilliseconds = now.monotonicMilliseconds + 100
+        guard isOutdated || now.monotonic >= nextDue else { return false }
+        nextDue = now.monotonic + 100
         return true
     }
 
     /// Whether to send a short liveness message. These are sent between the rare heartbeats of a large cluster, and on
     /// links that are not being read.
     mutating func isSignDue(_ settings: ReplicationSettings, _ now: Moment) -> Bool {
-        guard now.monotonicMilliseconds >= nextSignMilliseconds else { return false }
-        nextSignMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds
+        guard now.monotonic >= nextSign else { return false }
+        nextSign = now.monotonic + settings.timing.heartbeatIdleMilliseconds
         return true
     }
 
     mutating func isStallReportDue(_ settings: ReplicationSettings, _ now: Moment) -> Bool {
-        guard now.monotonicMilliseconds >= nextStallReportMilliseconds else { return false }
-        nextStallReportMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds
+        guard now.monotonic >= nextStallReport else { return false }
+        nextStallReport = now.monotonic + settings.timing.heartbeatIdleMilliseconds
         return true
     }
 
     mutating func note(_ condition: PeerCondition, of replica: Replica, _ now: Moment) {
         deaths.removeAll { $0.replica == replica }
-        if condition == .dead { deaths.append((replica, now.monotonicMilliseconds)) }
+        if condition == .dead { deaths.append((replica, now.monotonic)) }
     }
 
-    mutating func takeDead(before monotonicMilliseconds: Int64) -> [Replica] {
-        defer { deaths.removeAll { $0.monotonicMilliseconds < monotonicMilliseconds } }
-        return deaths.filter { $0.monotonicMilliseconds < monotonicMilliseconds }.map(\.replica)
+    mutating func takeDead(before time: MonotonicTime) -> [Replica] {
+        defer { deaths.removeAll { $0.time < time } }
+        return deaths.filter { $0.time < time }.map(\.replica)
     }
 }

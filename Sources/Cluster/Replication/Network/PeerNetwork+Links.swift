@@ -24,15 +24,15 @@ extension PeerNetwork {
     func dialDueTargets(_ now: Moment) {
         for index in targets.indices where targets[index].state == .waiting {
             let target = targets[index]
-            guard target.nextDialMilliseconds <= now.monotonicMilliseconds, isWorthDialling(target) else { continue }
+            guard target.nextDial <= now.monotonic, isWorthDialling(target) else { continue }
             targets[index].state = .dialling
             actions.append(.dial(target: index, address: target.address))
         }
     }
 
-    var nextDialMilliseconds: Int64 {
-        targets.lazy.filter { $0.state == .waiting && self.isWorthDialling($0) }.map(\.nextDialMilliseconds).min()
-            ?? .max
+    var nextDial: MonotonicTime {
+        targets.lazy.filter { $0.state == .waiting && self.isWorthDialling($0) }.map(\.nextDial).min()
+            ?? .distantFuture
     }
 
     func isWorthDialling(_ target: DialTarget) -> Bool {
@@ -73,8 +73,8 @@ extension PeerNetwork {
             if let former = targets[index].peer, former.node != identity.node, targets[index].state == .waiting {
                 targets[index].peer = identity
             }
-            targets[index].nextDialMilliseconds = min(
-                targets[index].nextDialMilliseconds, now.monotonicMilliseconds)
+            targets[index].nextDial = min(
+                targets[index].nextDial, now.monotonic)
         }
     }
 
@@ -99,7 +99,7 @@ extension PeerNetwork {
         let delay = targets[index].backoff.failed(&random)
         targets[index].state = .waiting
         targets[index].finding = .unreachable
-        targets[index].nextDialMilliseconds = now.monotonicMilliseconds + delay
+        targets[index].nextDial = now.monotonic + delay
         if formation.isWaiting { formation.note(nil, from: targets[index].address) }
         complain(
             index,
@@ -172,7 +172,7 @@ extension PeerNetwork {
         forget(link)
         if let request = link.tunnelRequest { abandon(request, now) }
         if case .made(let node) = link.standby,
-            now.monotonicMilliseconds - link.openedMilliseconds < settings.timing.tunnelMilliseconds
+            now.monotonic - link.openedAt < settings.timing.tunnelMilliseconds
         {
             delayStandbys(to: node, now)
         }
@@ -180,11 +180,11 @@ extension PeerNetwork {
             targets[target].state = .waiting
             if formation.isWaiting, !link.isIntroduced { formation.note(nil, from: targets[target].address) }
             // A link that broke right after connecting is no success, or it would be redialled in a tight loop.
-            let age = now.monotonicMilliseconds - link.openedMilliseconds
+            let age = now.monotonic - link.openedAt
             if link.peer != nil, age > settings.timing.dialMillisecondsMax { targets[target].backoff.succeeded() }
-            if targets[target].nextDialMilliseconds <= now.monotonicMilliseconds {
+            if targets[target].nextDial <= now.monotonic {
                 let delay = targets[target].backoff.failed(&random)
-                targets[target].nextDialMilliseconds = now.monotonicMilliseconds + delay
+                targets[target].nextDial = now.monotonic + delay
             }
         }
         if let peer = link.peer, !link.isClosing {
@@ -240,9 +240,9 @@ extension PeerNetwork {
     /// Closes silent links, and handshakes that have timed out.
     func dropSilent(_ now: Moment) {
         for link in links where !link.isClosing {
-            let silence = now.monotonicMilliseconds - link.heardMilliseconds
+            let silence = now.monotonic - link.lastHeard
             if link.peer == nil {
-                let age = now.monotonicMilliseconds - link.openedMilliseconds
+                let age = now.monotonic - link.openedAt
                 guard age > settings.timing.handshakeMilliseconds else { continue }
                 close(link)
                 // Forget that the member refused this node as a duplicate: now that it is silent, that refusal would
@@ -265,7 +265,7 @@ extension PeerNetwork {
     }
 
     func noteLife(of link: PeerLink, _ now: Moment) {
-        link.heardMilliseconds = now.monotonicMilliseconds
+        link.lastHeard = now.monotonic
         link.wasPausedForLog = false
         if let peer = link.peerReplica { detector.heard(from: peer, now) }
     }
@@ -282,7 +282,7 @@ extension PeerNetwork {
             noteLife(of: link, now)
             if link.isUpstream, let peer = link.peerReplica { detector.noteAnswer(from: peer) }
         }
-        if link.waitsForRoom { link.congestedMilliseconds = now.monotonicMilliseconds }
+        if link.waitsForRoom { link.congestedAt = now.monotonic }
         link.waitsForRoom = link.unsentByteCount > 0
     }
 
@@ -444,7 +444,7 @@ extension PeerNetwork {
         case .up:
             log(.notice, "A2.LINK enabled the links with node \(number)")
             for index in targets.indices where targets[index].peer?.node == number {
-                targets[index].nextDialMilliseconds = now.monotonicMilliseconds
+                targets[index].nextDial = now.monotonic
             }
         case .down, .block:
             let which = policy == .down ? "the direct path to" : "the links with"

@@ -45,7 +45,7 @@ extension PeerNetwork {
     func checkMembership(_ now: Moment) {
         guard membership.isStaying else { return }
         // A notice that still applies is repeated each time this node dials, so older ones can be dropped.
-        let oldest = now.monotonicMilliseconds - 4 * settings.timing.dialMillisecondsMax
+        let oldest = now.monotonic - 4 * settings.timing.dialMillisecondsMax
         membership.forgetNotices(before: oldest)
         let removalNotices = membership.removalNotices
         if removalNotices.isEmpty { return endDoubt() }

@@ -20,7 +20,7 @@ struct RunState {
     fileprivate var noted: KeptRuns
     /// For an excluded process that has accepted no write: when `recordedFenceTick` last grew, which shows that a
     /// member has heard the process that runs in its place. Otherwise nil.
-    fileprivate var rivalHeardMilliseconds: Int64?
+    fileprivate var rivalHeardAt: MonotonicTime?
 
     init(_ recovered: RecoveredState) {
         kept = recovered.runs
@@ -206,14 +206,14 @@ extension PeerNetwork {
     /// Asks for a restart once the members have not heard the rival of this process for `replace-after`. The next run
     /// then takes the node's place, as a copy does. A shorter wait would let a forgotten clone do so during an upgrade.
     private func watchRival(in record: RunHistory) {
-        guard let heard = runs.rivalHeardMilliseconds else { return }
+        guard let heard = runs.rivalHeardAt else { return }
         let limit = settings.timing.replaceAfterMilliseconds
         if record.fenceTick > runs.recordedFenceTick {
             runs.recordedFenceTick = record.fenceTick
-            runs.rivalHeardMilliseconds = now.monotonicMilliseconds
-        } else if limit > 0, now.monotonicMilliseconds - heard >= limit {
+            runs.rivalHeardAt = now.monotonic
+        } else if limit > 0, now.monotonic - heard >= limit {
             probe("a refused process exits because its rival is gone")
-            runs.rivalHeardMilliseconds = nil
+            runs.rivalHeardAt = nil
             log(
                 .warning,
                 "the members have not heard the other process of node \(nodeID) for \(limit / 1000) s (replace-after), "
@@ -277,7 +277,7 @@ extension PeerNetwork {
         doubtVotes()
         runs.standing = standing
         let hasWritten = standing == .forked || latestOwnWriteTick > runs.kept.runs.last?.baseTick ?? 0
-        runs.rivalHeardMilliseconds = hasWritten ? nil : now.monotonicMilliseconds
+        runs.rivalHeardAt = hasWritten ? nil : now.monotonic
         for link in links where link.isEstablished { close(link) }
         directLinks.endAllLinks()
         barWrites(reason)

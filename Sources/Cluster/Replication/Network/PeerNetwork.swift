@@ -48,7 +48,7 @@ public final class PeerNetwork {
     var directLinks = DirectLinks()
     /// How far each peer's backlog is durable here, including from earlier runs.
     var storedResumePoints: [HandshakeFacts.ResumePoint] = []
-    var nextResumePointsMilliseconds: Int64 = 0
+    var nextResumePoints: MonotonicTime = .zero
     /// The member table that made this joiner start over. Its next attempt begins with that table, so that it does not
     /// load from the expelled node again.
     var briefing: (cluster: ClusterID?, entries: [MemberEntry])?
@@ -204,14 +204,14 @@ public final class PeerNetwork {
 
     public var isBatching: Bool { linksWithPeers && pace.isBatching }
 
-    var nextBatchMilliseconds: Int64 { pace.nextMilliseconds(tellableEnd: tellableEnd) }
+    var nextBatch: MonotonicTime { pace.nextDue(tellableEnd: tellableEnd) }
 
-    func nextStreamMilliseconds(_ now: Moment) -> Int64 {
-        streamProtocols.reduce(nextBatchMilliseconds) { min($0, $1.nextTickMilliseconds(now)) }
+    func nextStream(_ now: Moment) -> MonotonicTime {
+        streamProtocols.reduce(nextBatch) { min($0, $1.nextTick(now)) }
     }
 
-    func nextTickMilliseconds(_ now: Moment) -> Int64 {
-        protocols.reduce(nextDialMilliseconds) { min($0, $1.nextTickMilliseconds(now)) }
+    func nextTick(_ now: Moment) -> MonotonicTime {
+        protocols.reduce(nextDial) { min($0, $1.nextTick(now)) }
     }
 
     /// Lets the protocols send in turns until the output is full. Returns whether more could be sent at once.
@@ -222,7 +222,7 @@ public final class PeerNetwork {
             for handler in streamProtocols where handler.send(link, now) { hasSent = true }
             if !hasSent, !sendPieces(link) { return false }
             guard link.isRemote, settings.compressesLinks else { continue }
-            let isCongested = link.congestedMilliseconds > now.monotonicMilliseconds - congestionMilliseconds
+            let isCongested = link.congestedAt > now.monotonic - congestionMilliseconds
             compression.compress(&link.output.pointee, from: mark, isCongested: isCongested)
         }
         return link.isUpstream || link.hasPieces
@@ -313,7 +313,7 @@ public final class PeerNetwork {
 
     /// Logs a refusal, unless one of its kind was logged a moment ago.
     func logRefusal(_ text: String, _ limiter: inout LogLimiter, _ now: Moment) {
-        guard let withheld = limiter.note(nowMilliseconds: now.monotonicMilliseconds) else { return }
+        guard let withheld = limiter.note(now: now.monotonic) else { return }
         log(.warning, withheld > 0 ? "\(text) (\(withheld) similar messages suppressed)" : text)
     }
 }
@@ -343,7 +343,7 @@ struct Peer {
     var fitness: FitnessReport?
     /// The monotonic time at which the reporter last found the peer to have been silent for long. It tells whether the
     /// peer has only just returned.
-    var lastSilenceMilliseconds = Int64.min
+    var lastSilence = MonotonicTime.distantPast
     /// The peer's maxmemory, 0 for none; nil until it has reported one.
     var memoryLimitBytes: UInt64?
     var framesReceived: UInt64 = 0

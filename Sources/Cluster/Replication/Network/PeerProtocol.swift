@@ -18,7 +18,7 @@ protocol PeerProtocol: AnyObject {
     /// stream (`TurnSchedule.isStreamTurn`).
     func tick(_ now: Moment)
     /// The monotonic time at which the next turn is due at the latest.
-    func nextTickMilliseconds(_ now: Moment) -> Int64
+    func nextTick(_ now: Moment) -> MonotonicTime
     /// Moves a bounded part of the outbox to a link that has room. Returns whether it sent anything.
     func send(on link: PeerLink, _ now: Moment) -> Bool
     /// Adds the protocol's fields to the heartbeat that is being made.
@@ -29,7 +29,7 @@ extension PeerProtocol {
     var followsStream: Bool { false }
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) { network.reject(message, link) }
     func tick(_ now: Moment) {}
-    func nextTickMilliseconds(_ now: Moment) -> Int64 { .max }
+    func nextTick(_ now: Moment) -> MonotonicTime { .distantFuture }
     func send(on link: PeerLink, _ now: Moment) -> Bool { false }
     func annotate(_ heartbeat: inout Heartbeat, _ now: Moment) {}
 
@@ -105,7 +105,7 @@ final class RegisteredProtocol {
     let receive: (LinkMessage, PeerLink, Moment) -> Void
     let handle: (PeerEvent, Moment) -> Void
     let tick: (Moment) -> Void
-    let nextTickMilliseconds: (Moment) -> Int64
+    let nextTick: (Moment) -> MonotonicTime
     let send: (PeerLink, Moment) -> Bool
     let annotate: (inout Heartbeat, Moment) -> Void
 
@@ -113,7 +113,7 @@ final class RegisteredProtocol {
         receive = { [unowned handler] in handler.receive($0, $1, $2) }
         handle = { [unowned handler] in handler.handle($0, $1) }
         tick = { [unowned handler] in handler.tick($0) }
-        nextTickMilliseconds = { [unowned handler] in handler.nextTickMilliseconds($0) }
+        nextTick = { [unowned handler] in handler.nextTick($0) }
         send = { [unowned handler] in handler.send(on: $0, $1) }
         annotate = { [unowned handler] in handler.annotate(&$0, $1) }
     }

@@ -42,12 +42,12 @@ struct RelayOutbox {
     private(set) var unacknowledged = Fifo<(firstNumber: UInt64, message: RelayedFrames)>()
     private(set) var byteCount = 0
     /// When the downstream last acknowledged a part, or had none outstanding.
-    private(set) var progressMilliseconds: Int64 = 0
+    private(set) var lastProgress: MonotonicTime = .zero
     /// After a relay has failed, this link's frames are sent directly until this monotonic time.
-    var directUntilMilliseconds = Int64.min
+    var directUntil = MonotonicTime.distantPast
 
     mutating func append(_ message: RelayedFrames, _ now: Moment) {
-        if unacknowledged.isEmpty { progressMilliseconds = now.monotonicMilliseconds }
+        if unacknowledged.isEmpty { lastProgress = now.monotonic }
         unacknowledged.append((nextNumber, message))
         byteCount += message.frames.count
         nextNumber += UInt64(message.partCount)
@@ -57,7 +57,7 @@ struct RelayOutbox {
         while let (first, message) = unacknowledged.first, first + UInt64(message.partCount) <= number {
             unacknowledged.removeFirst()
             byteCount -= message.frames.count
-            progressMilliseconds = now.monotonicMilliseconds
+            lastProgress = now.monotonic
         }
     }
 }

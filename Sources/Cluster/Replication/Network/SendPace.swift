@@ -8,6 +8,7 @@
 ///
 /// A steady load that is too light for batches still collects for a few milliseconds before it leaves the region. Alone, a
 /// small write takes fewer bytes than the headers of its packets, and cannot be compressed.
+import A2Base
 import A2Membership
 
 struct SendPace {
@@ -15,19 +16,19 @@ struct SendPace {
     private(set) var end: UInt64 = 0
     /// The links to other regions may send the backlog up to here.
     private(set) var remoteEnd: UInt64 = 0
-    private var remoteDueMilliseconds: Int64 = 0
+    private var remoteDue: MonotonicTime = .zero
     private var creditMicroseconds = creditMicrosecondsMax
-    private var nowMilliseconds: Int64 = 0
+    private var now: MonotonicTime = .zero
     private var urgentEnd: UInt64 = 0
     private var awaitedPosition: UInt64 = 0
-    private var awaitedUntilMilliseconds = Int64.min
-    private var hurriedUntilMilliseconds = Int64.min
+    private var awaitedUntil = MonotonicTime.distantPast
+    private var hurriedUntil = MonotonicTime.distantPast
     /// The most credit that the current batch can cost. It is charged only if the batch has a frame of this node; nil
     /// once charged.
     private var unpaidMicrosecondsMax: Int64?
     /// An eighth of the round trip to the nearest peer, up to a limit: a batching delay that the distance hides.
     private var hiddenMicroseconds: Int64 = 0
-    private var lastBatchMilliseconds: Int64 = 0
+    private var lastBatch: MonotonicTime = .zero
     private var batchesWithoutPause = 0
 
     private static let frameMicroseconds: Int64 = 800
@@ -46,22 +47,22 @@ struct SendPace {
     private static let hurryMilliseconds: Int64 = 2000
     private static let pauseMillisecondsMin: Int64 = 25
 
-    /// Whether the credit is spent. New frames then wait for `nextMilliseconds`, and need not cause a turn.
+    /// Whether the credit is spent. New frames then wait for `nextDue`, and need not cause a turn.
     var isBatching: Bool { creditMicroseconds <= 0 }
     /// Whether a client of this node has waited for acknowledgements within the last `hurryMilliseconds`.
-    var isAwaited: Bool { nowMilliseconds < awaitedUntilMilliseconds }
+    var isAwaited: Bool { now < awaitedUntil }
     /// Every peer is so far away that its messages may wait for the next batch, which saves their own wake-ups.
     var hidesInput: Bool {
-        isBatching && hiddenMicroseconds >= Self.batchMicroseconds && nowMilliseconds >= hurriedUntilMilliseconds
+        isBatching && hiddenMicroseconds >= Self.batchMicroseconds && now >= hurriedUntil
     }
 
     var isBusy: Bool { batchesWithoutPause > Self.burstBatches }
 
-    func nextMilliseconds(tellableEnd: UInt64) -> Int64 {
-        let remoteDue = remoteEnd == end ? .max : remoteEnd < urgentEnd ? nowMilliseconds : remoteDueMilliseconds
+    func nextDue(tellableEnd: UInt64) -> MonotonicTime {
+        let remoteDue = remoteEnd == end ? .distantFuture : remoteEnd < urgentEnd ? now : self.remoteDue
         guard isBatching else { return remoteDue }
-        if end < min(urgentEnd, tellableEnd) { return nowMilliseconds }
-        return min(remoteDue, nowMilliseconds + 1 - creditMicroseconds / 1000)
+        if end < min(urgentEnd, tellableEnd) { return now }
+        return min(remoteDue, now + 1 - creditMicroseconds / 1000)
     }
 
     /// Lets the backlog up to `position` be sent without waiting for a batch, because a message or a client waits for
@@ -71,7 +72,7 @@ struct SendPace {
     /// Makes batches cheaper for a while, and restores some credit. Call when clients of a peer wait for frames that
     /// this node has yet to write.
     mutating func hurry(_ now: Moment) {
-        hurriedUntilMilliseconds = now.monotonicMilliseconds + Self.hurryMilliseconds
+        hurriedUntil = now.monotonic + Self.hurryMilliseconds
         creditMicroseconds = max(creditMicroseconds, 1)
     }
 
@@ -85,25 +86,25 @@ struct SendPace {
         advanceEnd(tellableEnd: tellableEnd, awaitedPosition: awaitedPosition, now)
         guard remoteEnd != end else { return }
         let collects =
-            hasRemoteLinks && isBusy && nowMilliseconds < remoteDueMilliseconds
-            && nowMilliseconds >= hurriedUntilMilliseconds && remoteEnd >= urgentEnd
+            hasRemoteLinks && isBusy && self.now < remoteDue
+            && self.now >= hurriedUntil && remoteEnd >= urgentEnd
             && end - remoteEnd < Self.fullBatchBytes
         if collects { return }
         remoteEnd = end
-        remoteDueMilliseconds = nowMilliseconds + Self.remoteMilliseconds
+        remoteDue = self.now + Self.remoteMilliseconds
     }
 
     private mutating func advanceEnd(tellableEnd: UInt64, awaitedPosition awaited: UInt64, _ now: Moment) {
-        let passedMilliseconds = min(max(now.monotonicMilliseconds - nowMilliseconds, 0), 1000)
-        nowMilliseconds = now.monotonicMilliseconds
+        let passedMilliseconds = min(max(now.monotonic - self.now, 0), 1000)
+        self.now = now.monotonic
         creditMicroseconds = min(creditMicroseconds + passedMilliseconds * 1000, Self.creditMicrosecondsMax)
-        if nowMilliseconds - lastBatchMilliseconds >= Self.pauseMillisecondsMin { batchesWithoutPause = 0 }
+        if self.now - lastBatch >= Self.pauseMillisecondsMin { batchesWithoutPause = 0 }
         if exchange(&awaitedPosition, with: awaited) != awaited {
             hurry(now)
-            awaitedUntilMilliseconds = hurriedUntilMilliseconds
+            awaitedUntil = hurriedUntil
         }
         guard tellableEnd > end, !isBatching || end < urgentEnd else { return }
-        let isHurried = nowMilliseconds < hurriedUntilMilliseconds || tellableEnd - end >= Self.fullBatchBytes
+        let isHurried = self.now < hurriedUntil || tellableEnd - end >= Self.fullBatchBytes
         let fullPrice = isHurried ? Self.hurriedBatchMicroseconds : max(Self.batchMicroseconds, hiddenMicroseconds)
         unpaidMicrosecondsMax = isBatching ? 0 : fullPrice
         end = tellableEnd
@@ -115,7 +116,7 @@ struct SendPace {
         guard let limit = unpaidMicrosecondsMax.take() else { return }
         let frames = Int64(min(max(count, 1), 16))
         creditMicroseconds -= min(max(frames * frames * Self.frameMicroseconds, hiddenMicroseconds), limit)
-        lastBatchMilliseconds = nowMilliseconds
+        lastBatch = now
         batchesWithoutPause += 1
     }
 }

@@ -44,7 +44,7 @@ final class SpareReplicas: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.spares]
     private var step = Step.idle
-    private var dueMilliseconds = Int64.min
+    private var due = MonotonicTime.distantPast
     private var number: UInt64 = 0
     private var asked: [MemberEntry] = []
     private var answers: [Replica: Answer] = [:]
@@ -82,7 +82,7 @@ final class SpareReplicas: PeerProtocol {
             candidates = network.hasEverMet ? Replica.pool : [Replica(restoredNode: nodeID)]
         }
         let id = candidates.first { isAvailable($0) && isSuitable($0) }
-        if id == nil, !isNeeded, case .idle = step { dueMilliseconds = .min }
+        if id == nil, !isNeeded, case .idle = step { due = .distantPast }
         isNeeded = id == nil
         spares.removeAll { $0 == id }
         return id
@@ -101,7 +101,7 @@ final class SpareReplicas: PeerProtocol {
         switch (event, step) {
         case (.enteredCluster, _) where network.formation.hasFounded: spares = Replica.pool
         case (.linkClosed(let link, _), .awaitingGift(let number)) where link.number == number: stop()
-        case (.linkEstablished, .idle): dueMilliseconds = .min
+        case (.linkEstablished, .idle): due = .distantPast
         case (.startedOver, _): stop()
         default: break
         }
@@ -115,7 +115,7 @@ final class SpareReplicas: PeerProtocol {
     // MARK: Asking
 
     func tick(_ now: Moment) {
-        let isDue = now.monotonicMilliseconds >= dueMilliseconds
+        let isDue = now.monotonic >= due
         switch step {
         case .idle: if isDue, network.formation.isMember, network.membership.isStaying { start(now) }
         case .collecting(let first):
@@ -134,7 +134,7 @@ final class SpareReplicas: PeerProtocol {
     }
 
     private func start(_ now: Moment) {
-        dueMilliseconds = now.monotonicMilliseconds + retryMilliseconds
+        due = now.monotonic + retryMilliseconds
         let linked = others.filter { network.downstream(from: $0.replica) != nil }
         guard !linked.isEmpty else { return }
         if linked.count == others.count {
@@ -153,7 +153,7 @@ final class SpareReplicas: PeerProtocol {
         answers = [:]
         let roundTripMilliseconds = members.compactMap { network.detector.roundTrip(with: $0.replica)?.milliseconds }
             .max()
-        dueMilliseconds = now.monotonicMilliseconds + retryMilliseconds + 2 * (roundTripMilliseconds ?? 0)
+        due = now.monotonic + retryMilliseconds + 2 * (roundTripMilliseconds ?? 0)
         let question = SpareMessage.question(number: number, wanted: wanted.sorted())
         for member in members { network.downstream(from: member.replica)?.send(.spares(question)) }
     }

@@ -17,10 +17,10 @@ struct Standbys {
 
     /// By node id, when this node may open its next standby to that member. Only members that need standbys have an
     /// entry.
-    var dueMilliseconds: [UInt8: Int64] = [:]
+    var due: [UInt8: MonotonicTime] = [:]
     var dialling: Set<UInt8> = []
     /// The requests that wait for a standby, the oldest first.
-    var requests: [(request: Tunnels.Request, deadlineMilliseconds: Int64)] = []
+    var requests: [(request: Tunnels.Request, deadline: MonotonicTime)] = []
 
     /// Added to a node id, it gives the dial target of a standby.
     static let targetOffset = 1 << 21
@@ -33,12 +33,12 @@ struct Standbys {
 
 extension PeerNetwork {
     func maintainStandbys(_ now: Moment) {
-        let former = exchange(&standbys.dueMilliseconds, with: [:])
+        let former = exchange(&standbys.due, with: [:])
         for link in upstreams where link.helper == nil {
             guard let peer = link.peer, needsStandbys(peer), let address = ownAddress(ofPeerOn: link) else { continue }
-            let due = former[peer.node] ?? now.monotonicMilliseconds + settings.timing.tunnelMilliseconds
-            standbys.dueMilliseconds[peer.node] = due
-            guard now.monotonicMilliseconds >= due,
+            let due = former[peer.node] ?? now.monotonic + settings.timing.tunnelMilliseconds
+            standbys.due[peer.node] = due
+            guard now.monotonic >= due,
                 links.count(where: { $0.standby == .made(to: peer.node) }) < Standbys.openCountMax,
                 standbys.dialling.insert(peer.node).inserted
             else { continue }
@@ -47,7 +47,7 @@ extension PeerNetwork {
         for link in links where !link.isClosing {
             if case .received(let node) = link.standby { useIfWanted(link, from: node) }
         }
-        while let (request, deadline) = standbys.requests.first, deadline <= now.monotonicMilliseconds {
+        while let (request, deadline) = standbys.requests.first, deadline <= now.monotonic {
             standbys.requests.removeFirst()
             abandon(request, now)
         }
@@ -61,7 +61,7 @@ extension PeerNetwork {
 
     /// Postpones the next standby to `node`. Call when that peer has closed a standby at once, or could not be dialled.
     func delayStandbys(to node: UInt8, _ now: Moment) {
-        standbys.dueMilliseconds[node]? = now.monotonicMilliseconds + settings.timing.tunnelMilliseconds
+        standbys.due[node]? = now.monotonic + settings.timing.tunnelMilliseconds
     }
 
     func receiveStandby(from node: UInt8, _ link: PeerLink) {
@@ -97,7 +97,7 @@ extension PeerNetwork {
         if let link = links.last(where: { $0.standby == .received(from: request.helper) && !$0.isClosing }) {
             return use(link, for: request)
         }
-        standbys.requests.append((request, now.monotonicMilliseconds + settings.timing.handshakeMilliseconds))
+        standbys.requests.append((request, now.monotonic + settings.timing.handshakeMilliseconds))
     }
 
     /// Gives up the requests that wait for a standby of `node`, so that they are dialled on another path. Call when the

@@ -21,9 +21,9 @@ struct Tunnels {
     /// The attempts to tunnel to one member whose link is broken.
     struct Outage {
         /// The members that report hearing the cut-off member: by node id, until when that report counts.
-        var witnesses: [UInt8: Int64] = [:]
+        var witnesses: [UInt8: MonotonicTime] = [:]
         /// When the next tunnel is attempted. Nil while no other member reports hearing this one.
-        var dueMilliseconds: Int64?
+        var due: MonotonicTime?
         var attemptCount = 0
     }
 
@@ -50,7 +50,7 @@ extension PeerNetwork {
             return
         }
         tunnels.outages[report.replica]?.witnesses[witness] =
-            now.monotonicMilliseconds + settings.timing.detector.suspectMilliseconds
+            now.monotonic + settings.timing.detector.suspectMilliseconds
     }
 
     func maintainTunnels(_ now: Moment) {
@@ -60,10 +60,10 @@ extension PeerNetwork {
         for member in members.present where member.node != nodeID {
             guard isBroken(member, wasBroken: former[member.replica] != nil, now) else { continue }
             var outage = former[member.replica] ?? Tunnels.Outage()
-            outage.witnesses = outage.witnesses.filter { $0.value > now.monotonicMilliseconds }
-            let due = outage.dueMilliseconds ?? now.monotonicMilliseconds + settings.timing.tunnelMilliseconds
-            outage.dueMilliseconds = outage.witnesses.isEmpty ? nil : due
-            if now.monotonicMilliseconds >= due { attemptTunnel(to: member, &outage, now) }
+            outage.witnesses = outage.witnesses.filter { $0.value > now.monotonic }
+            let due = outage.due ?? now.monotonic + settings.timing.tunnelMilliseconds
+            outage.due = outage.witnesses.isEmpty ? nil : due
+            if now.monotonic >= due { attemptTunnel(to: member, &outage, now) }
             tunnels.outages[member.replica] = outage
         }
     }
@@ -74,7 +74,7 @@ extension PeerNetwork {
         guard let upstream = peer(member.replica)?.upstream.flatMap(link) else { return true }
         // Judge by this node's own link too: the member may be heard again only through a tunnel that it opened itself,
         // which does not carry this node's link.
-        if wasBroken, now.monotonicMilliseconds - upstream.heardMilliseconds > silenceMax { return true }
+        if wasBroken, now.monotonic - upstream.lastHeard > silenceMax { return true }
         return (detector.silentMilliseconds(of: member.replica, now) ?? 0) > silenceMax
     }
 
@@ -96,8 +96,8 @@ extension PeerNetwork {
                 target: target, helper: helpers[outage.attemptCount % helpers.count].node, destination: member.node),
             now)
         outage.attemptCount += 1
-        outage.dueMilliseconds =
-            now.monotonicMilliseconds
+        outage.due =
+            now.monotonic
             + min(Int64(outage.attemptCount) * settings.timing.tunnelMilliseconds, settings.timing.dialMillisecondsMax)
     }
 

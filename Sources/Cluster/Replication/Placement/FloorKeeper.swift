@@ -20,7 +20,7 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
     private var announced: [Int: Stamp] = [:]
     /// When changed floors may next be persisted. This is limited because the floor of complete copies keeps rising if
     /// only one direction of a link is broken.
-    private var nextWriteMilliseconds = Int64.min
+    private var nextWrite = MonotonicTime.distantPast
     private var durable: DurableProgress<Floors>
 
     init(_ replicator: Replicator<Locking>) {
@@ -99,9 +99,9 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
         durable.advance(to: log.durablePosition)
         let stored = network.holdings.durableFloors
         guard stored != durable.latest,
-            stored.serving != durable.latest.serving || now.monotonicMilliseconds >= nextWriteMilliseconds
+            stored.serving != durable.latest.serving || now.monotonic >= nextWrite
         else { return }
-        nextWriteMilliseconds = now.monotonicMilliseconds + 10_000
+        nextWrite = now.monotonic + 10_000
         network.holdings.durableFloors = durable.latest
         network.keepCluster()
     }

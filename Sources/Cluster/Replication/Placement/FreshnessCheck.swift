@@ -19,7 +19,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     private struct Question {
         let round: UInt64
         let link: Int
-        let deadlineMilliseconds: Int64
+        let deadline: MonotonicTime
         /// The version vectors of the answer that this node does not cover yet. Nil until the answer arrives.
         var leads: [PartitionVersions]?
     }
@@ -31,27 +31,27 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     private var caughtUpWith: Set<Replica> = []
     /// With full copies, the node catches up in rounds, each of which fetches the writes made before its start. This is
     /// the current round's start and the previous round's duration.
-    private var round: (startMilliseconds: Int64, formerLengthMilliseconds: Int64?)?
+    private var round: (start: MonotonicTime, formerLengthMilliseconds: Int64?)?
     /// The links on which version vectors were compared too early to show all that this node has missed.
     private var outdatedLinks: Set<Int> = []
     /// The last seen count of messages whose stamps were too far ahead of this node's clock, and when that count last
     /// grew.
-    private var ahead: (count: UInt64, milliseconds: Int64) = (0, .min)
+    private var ahead: (count: UInt64, time: MonotonicTime) = (0, .distantPast)
     /// The disk is full or stuck, so the node does not take the writes of its peers.
     private var isDiskOut = false
     /// After a start or a pause, a peer without a link is awaited until this time.
-    private var dialsExpectedMilliseconds = Int64.min
+    private var dialsExpectedAt = MonotonicTime.distantPast
     /// The members with which this node lost contact while it was on the smaller side of a network partition.
     private var separatedFrom: Set<Replica> = []
     /// The number of the last question. It starts high because quorum rounds use the same messages, and count from 1.
     private var lastRound: UInt64 = 1 << 62
-    private var nextReviewMilliseconds = Int64.min
+    private var nextReview = MonotonicTime.distantPast
 
     init(_ replicator: Replicator<Locking>) {
         self.replicator = replicator
         network = replicator.network
         network.counters.freshness = .behindSinceStart
-        network.counters.peersExpectedMilliseconds = .max
+        network.counters.peersExpectedAt = .distantFuture
     }
 
     private var isBehind: Bool { network.counters.freshness != .current }
@@ -77,8 +77,8 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     func catchUpAgain() { fallBehind(.behindSinceSeparation) }
 
     private func expectPeers(_ now: Moment) {
-        dialsExpectedMilliseconds = now.monotonicMilliseconds + settings.timing.recoveryMilliseconds
-        network.counters.peersExpectedMilliseconds = dialsExpectedMilliseconds
+        dialsExpectedAt = now.monotonic + settings.timing.recoveryMilliseconds
+        network.counters.peersExpectedAt = dialsExpectedAt
     }
 
     private func fallBehind(_ freshness: ClusterReport.Freshness) {
@@ -117,13 +117,13 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
 
     func tick(_ now: Moment) {
         if !separatedFrom.isEmpty { noteReunion() }
-        guard network.formation.isMember, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
-        nextReviewMilliseconds = now.monotonicMilliseconds + reviewMilliseconds
-        if network.counters.peersExpectedMilliseconds == .max { expectPeers(now) }
+        guard network.formation.isMember, now.monotonic >= nextReview else { return }
+        nextReview = now.monotonic + reviewMilliseconds
+        if network.counters.peersExpectedAt == .distantFuture { expectPeers(now) }
         // A node that continues under another replica id opens all its links again.
         if replicator.recovery.isAsking, isBehind {
-            network.counters.peersExpectedMilliseconds = max(
-                dialsExpectedMilliseconds, now.monotonicMilliseconds + 3000)
+            network.counters.peersExpectedAt = max(
+                dialsExpectedAt, now.monotonic + 3000)
         }
         let isOut = network.detector.isDiskStuck || node.diskGate != nil
         if exchange(&isDiskOut, with: isOut) != isOut { fallBehind(.behindSinceOutage) }
@@ -131,7 +131,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
             network.holdings.isSpread ? hasCaughtUpWithHolders(now) : hasCaughtUpWithStreams(now)
         else { return }
         network.counters.freshness = .current
-        network.counters.peersExpectedMilliseconds = .min
+        network.counters.peersExpectedAt = .distantPast
         network.notify(.statusChanged)
     }
 
@@ -140,7 +140,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     /// With full copies: whether this node has caught up with the streams of all awaited peers. If a round leaves a
     /// large lag, the next one begins, unless the rounds no longer get shorter because the link is always that slow.
     private func hasCaughtUpWithStreams(_ now: Moment) -> Bool {
-        let present = now.monotonicMilliseconds
+        let present = now.monotonic
         let (start, formerLength) = round ?? (present, nil)
         round = (start, formerLength)
         if network.counters.framesAhead != ahead.count { ahead = (network.counters.framesAhead, present) }
@@ -150,7 +150,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
                 caughtUpWith.insert(member.replica)
             }
             guard caughtUpWith.contains(member.replica), let stream = network.peer(member.replica)?.lag,
-                stream.coveredMilliseconds >= start
+                stream.coveredAt >= start
             else { return false }
             lag = max(lag, stream.milliseconds(at: present))
         }
@@ -178,15 +178,15 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         let peer = member.replica
         let impairment = network.fitness(of: peer)?.own.impairment ?? .none
         if network.detector.isStuck(peer, now), impairment != .unsteady { return false }
-        let isExpected = now.monotonicMilliseconds < dialsExpectedMilliseconds
+        let isExpected = now.monotonic < dialsExpectedAt
         guard let link = network.downstream(from: peer) else {
             let isReconnecting = (network.detector.condition(of: peer) ?? .alive) == .alive && network.peer(peer) != nil
             return (isExpected || isReconnecting)
                 && !network.targets.contains { $0.address == member.address && $0.isUnreachable }
         }
-        let recent = now.monotonicMilliseconds - settings.timing.recoveryMilliseconds
-        if isExpected || max(link.openedMilliseconds, link.receiving.appliedMilliseconds) > recent { return true }
-        if ahead.milliseconds > recent { return false }
+        let recent = now.monotonic - settings.timing.recoveryMilliseconds
+        if isExpected || max(link.openedAt, link.receiving.appliedAt) > recent { return true }
+        if ahead.time > recent { return false }
         if replicator.hasHoles(link) || !caughtUpWith.contains(peer) { return true }
         // Do not wait for a peer that rejects writes: with a full disk its heartbeats wait for its log, and those of a
         // new peer have no fence.
@@ -226,7 +226,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         guard let link = network.downstream(from: peer), network.holdings[peer] != nil else { return }
         if let question = questions[peer], question.link == link.number {
             guard let leads = question.leads else { return }
-            if now.monotonicMilliseconds <= question.deadlineMilliseconds {
+            if now.monotonic <= question.deadline {
                 let open = leads.filter { partitions.contains($0.partition) && !hasApplied($0, now) }
                 questions[peer]?.leads = open
                 if open.isEmpty { caughtUpWith.insert(peer) }
@@ -238,7 +238,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
         let roundTripMilliseconds = min(network.detector.roundTrip(with: peer)?.milliseconds ?? 0, lagMillisecondsMax)
         questions[peer] = Question(
             round: lastRound, link: link.number,
-            deadlineMilliseconds: now.monotonicMilliseconds + lagMillisecondsMax + roundTripMilliseconds)
+            deadline: now.monotonic + lagMillisecondsMax + roundTripMilliseconds)
         link.send(.quorumQuestion(round: lastRound, partitions: partitions))
     }
 

@@ -30,9 +30,9 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     /// By partition, the link on which its base was requested.
     private var baseLinks: [Int: Int] = [:]
     private var waits: [MoveWait] = []
-    private var nextReviewMilliseconds = Int64.min
+    private var nextReview = MonotonicTime.distantPast
     private var isReviewDeferred = false
-    private var nextRelayMilliseconds = Int64.min
+    private var nextRelay = MonotonicTime.distantPast
     private var isViewOutdated = false
     /// For the simulator: the holders of each partition, which replace those of the plan.
     var forcedPlan: [[UInt8]]? { didSet { adoptPlan() } }
@@ -93,17 +93,17 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             apply(asks: false)
         }
         freeDropped()
-        isReviewDeferred = now.monotonicMilliseconds < nextReviewMilliseconds
+        isReviewDeferred = now.monotonic < nextReview
         if !isReviewDeferred { review(now) }
         requestBases(now)
         relay(now)
     }
 
-    func nextTickMilliseconds(_ now: Moment) -> Int64 {
-        if !node.parked.isEmpty { return .max }
-        if !discards.isEmpty { return now.monotonicMilliseconds }
-        if holdings.pendingPosition != nil { return now.monotonicMilliseconds + Self.reviewMilliseconds }
-        return isReviewDeferred && (isMoving || isViewOutdated) ? nextReviewMilliseconds : .max
+    func nextTick(_ now: Moment) -> MonotonicTime {
+        if !node.parked.isEmpty { return .distantFuture }
+        if !discards.isEmpty { return now.monotonic }
+        if holdings.pendingPosition != nil { return now.monotonic + Self.reviewMilliseconds }
+        return isReviewDeferred && (isMoving || isViewOutdated) ? nextReview : .distantFuture
     }
 
     #if DEBUG
@@ -130,7 +130,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     }
 
     private func review(_ now: Moment) {
-        nextReviewMilliseconds = now.monotonicMilliseconds + Self.reviewMilliseconds
+        nextReview = now.monotonic + Self.reviewMilliseconds
         if updateFlags() {
             isViewOutdated = true
             exchange.announce(asks: false)
@@ -304,7 +304,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
         if !next.partitions(in: .leaving).isSubset(of: former.partitions(in: .leaving)) {
             leaving.version = node.cluster.holdings.version
         }
-        nextReviewMilliseconds = .min
+        nextReview = .distantPast
         if !plan.isEmpty, !isMoving { log(.notice, "finished moving partitions: this node holds \(next)") }
     }
 
@@ -376,15 +376,15 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
             replicator.repair.insert(
                 RepairPlan.Need(
                     partition: partition, link: source.number, wanted: VersionVector(), isOfOrigin: false,
-                    dueMilliseconds: now.monotonicMilliseconds))
+                    due: now.monotonic))
         }
     }
 
     /// Asks the other holders for the writes of a silent member. A peer's heartbeat would not show that it has more of
     /// them, because the silent member's fence no longer advances anywhere.
     private func relay(_ now: Moment) {
-        guard holdings.isSpread, now.monotonicMilliseconds >= nextRelayMilliseconds else { return }
-        nextRelayMilliseconds = now.monotonicMilliseconds + settings.timing.gapMilliseconds
+        guard holdings.isSpread, now.monotonic >= nextRelay else { return }
+        nextRelay = now.monotonic + settings.timing.gapMilliseconds
         isViewOutdated = true
         let members = network.members.present.map(\.replica)
         let interval = HeartbeatPace.intervalMilliseconds(isBusy: false, memberCount: members.count, settings)

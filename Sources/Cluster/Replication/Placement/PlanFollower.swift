@@ -22,16 +22,16 @@ final class PlanFollower: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = []
 
-    /// The region's members according to the latest member table. `latestSinceMilliseconds` is when they last changed.
+    /// The region's members according to the latest member table. `latestSince` is when they last changed.
     private var latest: [Placement.Member] = []
-    private var latestSinceMilliseconds: Int64 = 0
+    private var latestSince: MonotonicTime = .zero
     private var reviewedTableVersion: UInt64?
     private var isSpread = false
     /// The members from which the followed plan is computed. They change to `latest` once that has stopped changing.
     private var followed: [Placement.Member] = []
     private var replaced: Set<UInt8> = []
-    private var failedSinceMilliseconds: [UInt8: Int64] = [:]
-    private var nextReviewMilliseconds: Int64 = 0
+    private var failedSince: [UInt8: MonotonicTime] = [:]
+    private var nextReview: MonotonicTime = .zero
 
     init(_ network: PeerNetwork) { self.network = network }
 
@@ -39,18 +39,18 @@ final class PlanFollower: PeerProtocol {
         switch event {
         case .membersChanged, .enteredCluster:
             reviewedTableVersion = nil
-            nextReviewMilliseconds = 0
+            nextReview = .zero
         default: break
         }
     }
 
     func tick(_ now: Moment) {
-        guard now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
-        nextReviewMilliseconds = now.monotonicMilliseconds + reviewMilliseconds
+        guard now.monotonic >= nextReview else { return }
+        nextReview = now.monotonic + reviewMilliseconds
         readTable(now)
         // Make no plan yet: a joiner's member table has only its own row until a member has sent its table.
         guard network.formation.isMember || network.hasEverMet else { return }
-        let isSteady = now.monotonicMilliseconds - latestSinceMilliseconds >= settings.timing.planDelayMilliseconds
+        let isSteady = now.monotonic - latestSince >= settings.timing.planDelayMilliseconds
         // A node that has just started follows the latest members at once, because it has no earlier plan.
         if isSteady || !network.counters.hasServedPlan { followed = latest }
         network.counters.isPlanPending = followed != latest
@@ -107,7 +107,7 @@ final class PlanFollower: PeerProtocol {
         if !isSpread { members = members.map { Placement.Member(node: $0.node, options: PlacementOptions()) } }
         if members != latest {
             latest = members
-            latestSinceMilliseconds = now.monotonicMilliseconds
+            latestSince = now.monotonic
         }
     }
 
@@ -137,12 +137,12 @@ final class PlanFollower: PeerProtocol {
         }
         let working = Set(rows.filter { !hasFailed($0) }.map(\.node))
         let failed = Set(rows.map(\.node)).subtracting(working)
-        failedSinceMilliseconds = Dictionary(
-            uniqueKeysWithValues: failed.map { ($0, failedSinceMilliseconds[$0] ?? now.monotonicMilliseconds) })
+        failedSince = Dictionary(
+            uniqueKeysWithValues: failed.map { ($0, failedSince[$0] ?? now.monotonic) })
         let limit = settings.timing.replaceAfterMilliseconds
         let known = network.plan.overdueNodes.intersection(failed).union(rows.filter(network.isOverdue).map(\.node))
         let due = rows.filter { row in
-            guard let since = failedSinceMilliseconds[row.node], now.monotonicMilliseconds - since >= limit else {
+            guard let since = failedSince[row.node], now.monotonic - since >= limit else {
                 return false
             }
             let voices = Set(rows.filter { $0.region == row.region }.map(\.node)).subtracting(known)

@@ -15,16 +15,16 @@ struct VolatileCensus {
     private var current: (partition: Int, phase: HoldingPhase, count: VolatileCount)?
     /// The partitions that this round has yet to count again. Their former counts hold meanwhile.
     private var outdated = PartitionSet()
-    private var nextRoundMilliseconds = Int64.min
+    private var nextRound = MonotonicTime.distantPast
 
     private static var pauseMilliseconds: Int64 { 10_000 }
     private static var slicesPerReview: Int { 8 }
 
     /// Whether the keys with a TTL take more than `bytes`. Nil while too few partitions have been counted.
     mutating func exceeds<Locking>(bytes: Int, in own: Holding, _ replicator: Replicator<Locking>) -> Bool? {
-        let now = replicator.network.now.monotonicMilliseconds
-        outdated = now < nextRoundMilliseconds ? outdated.intersection(own.held) : own.held
-        if !outdated.isEmpty { nextRoundMilliseconds = now + Self.pauseMilliseconds }
+        let now = replicator.network.now.monotonic
+        outdated = now < nextRound ? outdated.intersection(own.held) : own.held
+        if !outdated.isEmpty { nextRound = now + Self.pauseMilliseconds }
         var uncounted = own.held.array.filter { counts[$0]?.phase != own[$0] }
         var bucketsLeft = Self.slicesPerReview * Executor<Locking>.walkBucketsMax
         if let current, own[current.partition] != current.phase { self.current = nil }

@@ -37,7 +37,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     private var changed: [Row: [Claim]] = [:]
     /// The version of the member table at which nothing was left to do.
     private var idleTableVersion: UInt64?
-    private var nextReviewMilliseconds = Int64.min
+    private var nextReview = MonotonicTime.distantPast
 
     /// A poll is restarted after this long, in case one of its answers names writes that have since been lost.
     private static var pollMillisecondsMax: Int64 { 15_000 }
@@ -68,12 +68,12 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
         idleTableVersion != network.members.version && network.formation.isMember && !replicator.recovery.isAsking
     }
 
-    func nextTickMilliseconds(_ now: Moment) -> Int64 { hasWork ? nextReviewMilliseconds : .max }
+    func nextTick(_ now: Moment) -> MonotonicTime { hasWork ? nextReview : .distantFuture }
 
     func tick(_ now: Moment) {
-        guard hasWork, now.monotonicMilliseconds >= nextReviewMilliseconds else { return }
+        guard hasWork, now.monotonic >= nextReview else { return }
         // Every member stores and passes on each change of a claim, so a larger cluster reviews less often.
-        nextReviewMilliseconds = now.monotonicMilliseconds + 30 * Int64(network.detector.watched.count + 1)
+        nextReview = now.monotonic + 30 * Int64(network.detector.watched.count + 1)
         guard let own = ownRow, !own.status.isGone else {
             idleTableVersion = network.members.version
             return
@@ -84,13 +84,13 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
         for round in [reading, writingBack] {
             round.polls = round.polls.filter {
                 pending.contains($0.key)
-                    && now.monotonicMilliseconds - $0.value.startMilliseconds < Self.pollMillisecondsMax
+                    && now.monotonic - $0.value.start < Self.pollMillisecondsMax
             }
             polls.advance(round, now)
         }
         results = results.filter { pending.contains($0.key) && $0.value.electorate == polls.electorate(of: $0.key) }
         pending.forEach { advance($0, now) }
-        for round in [reading, writingBack] where round.nextQuestionMilliseconds == .min { polls.advance(round, now) }
+        for round in [reading, writingBack] where round.nextQuestion == .distantPast { polls.advance(round, now) }
         if results.values.contains(where: { !replicator.isDurable($0.position) }) { network.actions.append(.syncLog) }
         publish()
         let overdueCount = endOverdueClaims()

@@ -23,8 +23,8 @@ private struct WaitingCommand {
     /// The partitions of the client's next commands, which are polled too; see `QuorumRequest.Goal.catchUp`.
     var upcoming: [Int] = []
     let writes: Bool
-    let startMilliseconds: Int64
-    let deadlineMilliseconds: Int64
+    let start: MonotonicTime
+    let deadline: MonotonicTime
     let deliver: (QuorumOutcome) -> Void
 }
 
@@ -51,8 +51,8 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         let partitions = scope.partitions == .all ? own.takingClients.union(own.complete) : scope.partitions
         var command = WaitingCommand(
             purpose: request.consistency == .reachable ? .reachable : .quorum,
-            partitions: partitions.array, writes: scope.writes, startMilliseconds: now.monotonicMilliseconds,
-            deadlineMilliseconds: now.monotonicMilliseconds + request.timeoutMilliseconds, deliver: deliver)
+            partitions: partitions.array, writes: scope.writes, start: now.monotonic,
+            deadline: now.monotonic + request.timeoutMilliseconds, deliver: deliver)
         switch request.goal {
         case .catchUp(let upcoming):
             command.upcoming = upcoming.intersection(own.takingClients).subtracting(partitions).array
@@ -78,7 +78,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
 
     /// Asks for a turn every 10 ms while commands wait, to notice timeouts. Answers and acknowledgements cause turns of
     /// their own.
-    func nextTickMilliseconds(_ now: Moment) -> Int64 { isIdle ? .max : now.monotonicMilliseconds + 10 }
+    func nextTick(_ now: Moment) -> MonotonicTime { isIdle ? .distantFuture : now.monotonic + 10 }
 
     func tick(_ now: Moment) {
         guard !isIdle else { return }
@@ -97,7 +97,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         func checkInvariants(_ now: Moment) {
             let waiting = reads.flatMap(\.commands) + writes.map(\.command)
             invariant(
-                waiting.allSatisfy { now.monotonicMilliseconds < $0.deadlineMilliseconds },
+                waiting.allSatisfy { now.monotonic < $0.deadline },
                 "a quorum command waits beyond its timeout")
             for (round, commands) in reads {
                 invariant(!commands.isEmpty, "a round without commands keeps asking")
@@ -134,7 +134,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
     /// Delivers the command's outcome and returns true, once its polls admit it, cannot admit it, or time out. Returns
     /// false while the command has to wait.
     private func decide(_ command: WaitingCommand, in round: QuorumRound, _ now: Moment) -> Bool {
-        let isLate = now.monotonicMilliseconds >= command.deadlineMilliseconds
+        let isLate = now.monotonic >= command.deadline
         func admits(_ partition: Int, writes: Bool) -> Bool {
             guard let poll = round.polls[partition] else { return false }
             if round.purpose == .quorum {
@@ -151,7 +151,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
         let refused = command.partitions.first { !admits($0, writes: command.writes) }
         let isWorthWaiting =
             refused == nil
-            ? now.monotonicMilliseconds < command.startMilliseconds + upcomingMillisecondsMax
+            ? now.monotonic < command.start + upcomingMillisecondsMax
                 && command.upcoming.contains { !admits($0, writes: command.writes) && mayAdmit($0) }
             : command.partitions.allSatisfy(mayAdmit)
         if isWorthWaiting, !isLate { return false }
@@ -177,7 +177,7 @@ final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
             hasEnoughCopies(of: partition, upTo: position, for: command.purpose)
         }
         var outcome = QuorumOutcome(isReached: command.partitions.allSatisfy(isReplicated))
-        guard outcome.isReached || now.monotonicMilliseconds >= command.deadlineMilliseconds else { return false }
+        guard outcome.isReached || now.monotonic >= command.deadline else { return false }
         if !outcome.isReached {
             network.counters.quorumUncertainWrites += 1
             probe("a quorum write is uncertain")

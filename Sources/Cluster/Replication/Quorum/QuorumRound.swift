@@ -21,7 +21,7 @@ final class QuorumRound {
         let isIntact: Bool
         /// The answering member's version vector, while this node lacks some of those writes; nil once it has them all.
         var lead: VersionVector?
-        let receivedMilliseconds: Int64
+        let receivedAt: MonotonicTime
         var hasAskedForState = false
     }
 
@@ -32,7 +32,7 @@ final class QuorumRound {
         /// The number of the first question sent after this poll began. Answers to earlier questions may be outdated,
         /// and do not count.
         let firstNumber: UInt64
-        let startMilliseconds: Int64
+        let start: MonotonicTime
         /// For a write-back, the writes that an answer must cover in order to count. Empty for other polls.
         var result = VersionVector()
         /// By member, its first intact answer, or until then its first answer.
@@ -44,7 +44,7 @@ final class QuorumRound {
     let purpose: Purpose
     var polls: [Int: Poll] = [:]
     var regionVersion: UInt64?
-    var nextQuestionMilliseconds = Int64.min
+    var nextQuestion = MonotonicTime.distantPast
 
     init(_ purpose: Purpose) { self.purpose = purpose }
 
@@ -77,7 +77,7 @@ final class QuorumRound {
             else { continue }
             polls[copy.contents.partition]?.answers[member] = Answer(
                 phase: copy.phase, isIntact: answer.isIntact, lead: purpose == .writeBack ? nil : versions,
-                receivedMilliseconds: now.monotonicMilliseconds)
+                receivedAt: now.monotonic)
         }
     }
 }

@@ -56,7 +56,7 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
 
     func handle(_ event: PeerEvent, _ now: Moment) {
         switch event {
-        case .linkEstablished: for round in rounds { round.nextQuestionMilliseconds = .min }
+        case .linkEstablished: for round in rounds { round.nextQuestion = .distantPast }
         case .startedOver: region = QuorumRegion()
         default: break
         }
@@ -124,8 +124,8 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
             }
         round.polls[partition] = QuorumRound.Poll(
             electorate: electorate, asked: asked.filter { $0 != replica }, firstNumber: lastNumber + 1,
-            startMilliseconds: now.monotonicMilliseconds)
-        round.nextQuestionMilliseconds = .min
+            start: now.monotonic)
+        round.nextQuestion = .distantPast
     }
 
     /// Restarts the polls whose electorate has changed, sends the questions that are due, and follows up on the writes
@@ -133,8 +133,8 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
     func advance(_ round: QuorumRound, _ now: Moment) {
         region.update(network)
         if exchange(&round.regionVersion, with: region.version) != region.version { restartOutdated(round, now) }
-        if now.monotonicMilliseconds >= round.nextQuestionMilliseconds {
-            round.nextQuestionMilliseconds = now.monotonicMilliseconds + repeatMilliseconds
+        if now.monotonic >= round.nextQuestion {
+            round.nextQuestion = now.monotonic + repeatMilliseconds
             lastNumber += 1
             for (member, partitions) in round.questions {
                 guard let link = network.downstream(from: member) else { continue }
@@ -168,7 +168,7 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
                 round.polls[partition]?.answers[member]?.lead = nil
                 continue
             }
-            guard !answer.hasAskedForState, now.monotonicMilliseconds >= answer.receivedMilliseconds + delay,
+            guard !answer.hasAskedForState, now.monotonic >= answer.receivedAt + delay,
                 network.holdings.receives(partition), let link = network.downstream(from: member),
                 round.purpose != .review || !lead.stamps.contains(where: { replicator.isCatchingUp($0.replica, now) })
             else { continue }
@@ -178,7 +178,7 @@ final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
             replicator.repair.insert(
                 RepairPlan.Need(
                     partition: partition, link: link.number, wanted: lead, isOfOrigin: false,
-                    dueMilliseconds: now.monotonicMilliseconds))
+                    due: now.monotonic))
         }
     }
 }

@@ -403,7 +403,6 @@ extension QuotaExchange {
 extension Moment {
     fileprivate func advanced(byMilliseconds length: Int64) -> Moment {
         Moment(
-            unixMilliseconds: unixMilliseconds + length, monotonicMilliseconds: monotonicMilliseconds + length,
-            rawMilliseconds: rawMilliseconds + length)
+            machine: unix + length, monotonic: monotonic + length, raw: raw + length, clusterLead: nil)
     }
 }

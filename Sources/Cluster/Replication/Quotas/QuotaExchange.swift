@@ -31,7 +31,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     /// The keys that need periodic work, in processing order: those on which some node is short of tokens, and
     /// approximate quotas in use.
     private var listed: [DatabaseKey] = []
-    private var dueMilliseconds: Int64 = 0
+    private var due: MonotonicTime = .zero
     private var nextPartition = 0
     /// The position up to which a log sync was last requested.
     private var syncedPosition: UInt64 = 0
@@ -69,8 +69,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         }
     }
 
-    func nextTickMilliseconds(_ now: Moment) -> Int64 {
-        node.quotas.isUsed.load(ordering: .relaxed) ? dueMilliseconds : .max
+    func nextTick(_ now: Moment) -> MonotonicTime {
+        node.quotas.isUsed.load(ordering: .relaxed) ? due : .distantFuture
     }
 
     func tick(_ now: Moment) {
@@ -78,8 +78,8 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         for key in exchange(&parkedCalls, with: []) + node.quotas.takeCalls() where serves(key) {
             if isParked(key) { parkedCalls.append(key) } else { pursue(key, now) { _ in } }
         }
-        if now.monotonicMilliseconds >= dueMilliseconds {
-            dueMilliseconds = now.monotonicMilliseconds + tickMilliseconds
+        if now.monotonic >= due {
+            due = now.monotonic + tickMilliseconds
             syncedPosition = 0
             tickListed(now)
             if mayWrite(now) { keepQuotasUp(now) }

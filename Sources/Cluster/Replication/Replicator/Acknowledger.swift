@@ -16,7 +16,7 @@ struct Acknowledger {
     var load = MergeLoad()
     private(set) var throttle = WriteThrottle()
     /// When merging a peer's frame last found a blocked client, on the monotonic clock.
-    var waitersMilliseconds = Int64.min
+    var waitersSeenAt = MonotonicTime.distantPast
 
     /// The least time between two requests for an acknowledgement on a link, while no client waits.
     private static let requestMilliseconds: Int64 = 50
@@ -25,7 +25,7 @@ struct Acknowledger {
     init(_ network: PeerNetwork) { self.network = network }
 
     private var node: Node { network.node }
-    var hasWaiters: Bool { waitersMilliseconds > network.now.monotonicMilliseconds - Self.waitersMillisecondsMax }
+    var hasWaiters: Bool { waitersSeenAt > network.now.monotonic - Self.waitersMillisecondsMax }
 
     mutating func tick(hasHoles: (PeerLink) -> Bool) {
         acknowledgeDurable()
@@ -44,7 +44,7 @@ struct Acknowledger {
         var share = 0.0
         for link in network.links where link.sending.lag.throttles(now) { share = max(share, unsentShare(link)) }
         guard let pause = throttle.pauseMilliseconds(unsentShare: share, now) else { return }
-        node.cluster.throttledUntilMilliseconds.store(now.monotonicMilliseconds + pause, ordering: .relaxed)
+        node.cluster.throttledUntilMilliseconds.store((now.monotonic + pause).milliseconds, ordering: .relaxed)
         network.counters.throttledMilliseconds += pause
     }
 
@@ -52,10 +52,10 @@ struct Acknowledger {
     /// after sending frames or a position.
     func requestIfDue(on link: PeerLink, _ now: Moment) {
         guard link.sending.cursor > link.sending.requestedPosition, !link.sending.owesPosition else { return }
-        let isRested = link.sending.requestedMilliseconds <= now.monotonicMilliseconds - Self.requestMilliseconds
+        let isRested = link.sending.requestedAt <= now.monotonic - Self.requestMilliseconds
         guard network.pace.isAwaited || isRested && !link.relayOutbox.isRunOpen else { return }
         link.sending.requestedPosition = link.sending.cursor
-        link.sending.requestedMilliseconds = now.monotonicMilliseconds
+        link.sending.requestedAt = now.monotonic
         link.send(.acknowledgementRequest)
     }
 

@@ -16,7 +16,7 @@ final class LogCatchUp {
     private static var messageBytesMax: Int { workLimit(64 * 1024, small: 2 << 10) }
 
     private unowned let network: PeerNetwork
-    private let startedMilliseconds: Int64
+    private let startedAt: MonotonicTime
     /// The log position of the next read.
     private var next: UInt64
     /// Frames that have been read and are not in the output yet, from `sentBytes` on.
@@ -28,7 +28,7 @@ final class LogCatchUp {
     init(_ network: PeerNetwork, from logPosition: UInt64, _ now: Moment) {
         self.network = network
         next = logPosition
-        startedMilliseconds = now.monotonicMilliseconds
+        startedAt = now.monotonic
     }
 
     private var backlog: Backlog { network.node.backlog }
@@ -85,7 +85,7 @@ final class LogCatchUp {
     private func returnToBacklog(_ link: PeerLink, _ now: Moment) {
         end(link)
         guard let peer = link.peer else { return }
-        let took = now.monotonicMilliseconds - startedMilliseconds
+        let took = now.monotonic - startedAt
         network.log(
             .notice,
             "finished the partial resync of \(peer.logName): sent \(total.frames) frames (\(total.bytes) bytes) "

@@ -27,7 +27,7 @@ struct RegionRelay {
     private func isTarget(_ link: PeerLink, of relay: PeerLink, at place: StreamPlace, _ now: Moment) -> Bool {
         link !== relay && isCandidate(link) && link.streamPlace == place && !link.sending.hasWaiters
             && link.stream.isEmpty && link.peer?.region == relay.peer?.region
-            && link.relayOutbox.directUntilMilliseconds <= now.monotonicMilliseconds
+            && link.relayOutbox.directUntil <= now.monotonic
             && (link.relayOutbox.unacknowledged.isEmpty || link.relayOutbox.relay == relay.number)
             && link.relayOutbox.byteCount < RelayInbox.bytesMax / 2
     }
@@ -73,9 +73,9 @@ struct RegionRelay {
             let heartbeat = HeartbeatPace.intervalMilliseconds(
                 isBusy: false, memberCount: network.peers.count + 1, network.settings)
             let trip = link.peer.flatMap { network.peer($0.replica)?.roundTripMilliseconds } ?? 0
-            if now.monotonicMilliseconds - link.relayOutbox.progressMilliseconds > heartbeat * 3 / 2 + min(trip, 2000) {
+            if now.monotonic - link.relayOutbox.lastProgress > heartbeat * 3 / 2 + min(trip, 2000) {
                 probe("a relay is overdue")
-                link.relayOutbox.directUntilMilliseconds = now.monotonicMilliseconds + Self.retryMilliseconds
+                link.relayOutbox.directUntil = now.monotonic + Self.retryMilliseconds
             } else if network.link(link.relayOutbox.relay)?.isEstablished == true, !isEnding, !network.pace.isAwaited {
                 continue
             }

@@ -16,7 +16,7 @@ struct RepairPlan {
         /// The missing writes include the peer's own, so its heartbeats cannot be accepted yet.
         var isOfOrigin: Bool
         /// Do not request before this time: the writes may still arrive as frames.
-        var dueMilliseconds: Int64
+        var due: MonotonicTime
         var request: UInt64?
         /// More writes went missing while the request was outstanding.
         var isRenewed = false
@@ -46,7 +46,7 @@ struct RepairPlan {
         if !needs[position].wanted.stamps.isEmpty { needs[position].wanted.formUnion(need.wanted) }
         needs[position].isOfOrigin = needs[position].isOfOrigin || need.isOfOrigin
         if needs[position].lackingBytes == 0 {
-            needs[position].dueMilliseconds = min(needs[position].dueMilliseconds, need.dueMilliseconds)
+            needs[position].due = min(needs[position].due, need.due)
         }
         if needs[position].request != nil, renews { needs[position].isRenewed = true }
     }
@@ -86,7 +86,7 @@ struct RepairPlan {
     /// are used. A need that `isCovered` is removed; one that `isAhead` of the clock or `isComing` as frames is
     /// postponed. One pass, because there may be hundreds.
     mutating func takeDue(
-        nowMilliseconds: Int64, isOpen: (Int) -> Bool, isCovered: (Need) -> Bool, isAhead: (Need) -> Bool,
+        now: MonotonicTime, isOpen: (Int) -> Bool, isCovered: (Need) -> Bool, isAhead: (Need) -> Bool,
         isComing: (Need) -> Bool
     ) -> [(need: Need, request: UInt64)] {
         var free = freeRequests(isOpen)
@@ -101,11 +101,11 @@ struct RepairPlan {
                 covered.append(index)
                 continue
             }
-            guard asked != need.partition, need.dueMilliseconds <= nowMilliseconds,
+            guard asked != need.partition, need.due <= now,
                 let link = free.firstIndex(where: { $0.link == need.link && $0.count > 0 })
             else { continue }
             if isAhead(need) || isComing(need) {
-                needs[index].dueMilliseconds = nowMilliseconds + Self.aheadMilliseconds
+                needs[index].due = now + Self.aheadMilliseconds
                 continue
             }
             free[link].count -= 1
@@ -141,8 +141,8 @@ struct RepairPlan {
 
     /// The earliest future time at which a need becomes due; nil if there is none. Needs that are already due are left
     /// out, because they wait for outstanding requests.
-    func nextDueMilliseconds(after nowMilliseconds: Int64) -> Int64? {
-        needs.lazy.filter { $0.request == nil && $0.dueMilliseconds > nowMilliseconds }.map(\.dueMilliseconds).min()
+    func nextDue(after now: MonotonicTime) -> MonotonicTime? {
+        needs.lazy.filter { $0.request == nil && $0.due > now }.map(\.due).min()
     }
 
     /// Removes the need whose requested state has been joined, or makes it due again if it was renewed. Returns its
@@ -160,13 +160,13 @@ struct RepairPlan {
         return partition
     }
 
-    /// Makes the need due again at `milliseconds`. Call if the received state could not be joined yet; `lackingBytes`
+    /// Makes the need due again at `time`. Call if the received state could not be joined yet; `lackingBytes`
     /// is set if memory was the reason.
-    mutating func postpone(request: UInt64, link: Int, until milliseconds: Int64, lackingBytes: Int = 0) {
+    mutating func postpone(request: UInt64, link: Int, until time: MonotonicTime, lackingBytes: Int = 0) {
         guard let index = needs.firstIndex(where: { $0.request == request && $0.link == link }) else { return }
         needs[index].request = nil
         needs[index].isRenewed = false
-        needs[index].dueMilliseconds = milliseconds
+        needs[index].due = time
         needs[index].lackingBytes = lackingBytes
     }
 

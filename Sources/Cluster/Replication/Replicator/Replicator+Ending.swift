@@ -11,7 +11,7 @@ import A2PeerWire
 struct FinalDelivery {
     /// The end of the backlog after the last client write.
     let position: UInt64
-    let deadlineMilliseconds: Int64
+    let deadline: MonotonicTime
 }
 
 extension Replicator {
@@ -20,7 +20,7 @@ extension Replicator {
         // A node that is still recovering its own writes has accepted none in this run.
         handOver = FinalDelivery(
             position: recovery.isAsking ? 0 : node.backlog.end,
-            deadlineMilliseconds: now.monotonicMilliseconds + settings.timing.handOverMilliseconds)
+            deadline: now.monotonic + settings.timing.handOverMilliseconds)
         // Send a heartbeat, because peers acknowledge one at once.
         beat(now)
     }
@@ -28,7 +28,7 @@ extension Replicator {
     /// Whether the links may be closed: every connected peer has applied this node's writes, or the timeout has passed.
     func hasHandedOver(_ now: Moment) -> Bool {
         guard let handOver else { return true }
-        return now.monotonicMilliseconds >= handOver.deadlineMilliseconds
+        return now.monotonic >= handOver.deadline
             || !network.links.contains {
                 $0.isEstablished && $0.isUpstream && $0.sending.acknowledged < handOver.position
             }

@@ -15,9 +15,9 @@ extension Replicator {
         let sentUnixMilliseconds = min(max(heartbeat.unixMilliseconds, 0), 1 << 44)
         let named = heartbeat.applied.first { $0.replica == replica }.map { Stamp(tick: $0.tick, replica: replica) }
         link.receiving.heartbeatDelay.noteFence(namedTick: named?.tick ?? 0, ownTick: fences[replica].tick, now)
-        let sent = now.monotonicMilliseconds - transitMilliseconds(sentUnixMilliseconds, after: named, link, now)
+        let sent = now.monotonic - transitMilliseconds(sentUnixMilliseconds, after: named, link, now)
         // The peer makes a heartbeat within one interval after it has sent the one before.
-        let earliest = link.receiving.lastBeat?.sentMilliseconds ?? link.openedMilliseconds
+        let earliest = link.receiving.lastBeat?.sentAt ?? link.openedAt
         var made = min(sent, earliest + heartbeatIntervalMilliseconds)
         // The heartbeat's fence gives the exact time at which it was made, unless the fence is ahead of the peer's
         // clock or is not advancing.
@@ -33,22 +33,22 @@ extension Replicator {
         _ sentUnixMilliseconds: Int64, after named: Stamp?, _ link: PeerLink, _ now: Moment
     ) -> Int64 {
         var transit = now.unixMilliseconds - max(sentUnixMilliseconds, named?.unixMilliseconds ?? 0)
-        if let earliest = link.receiving.heartbeatDelay.earliestSentMilliseconds {
-            transit = min(transit, now.monotonicMilliseconds - earliest)
+        if let earliest = link.receiving.heartbeatDelay.earliestSentAt {
+            transit = min(transit, now.monotonic - earliest)
         }
-        let linkAge = now.monotonicMilliseconds - link.openedMilliseconds
+        let linkAge = now.monotonic - link.openedAt
         return min(max(transit, link.receiving.heartbeatDelay.delayMilliseconds), linkAge)
     }
 
     /// Updates the lag behind the peer. Call once all writes that precede the heartbeat are applied; the writes before
     /// any later heartbeat that has arrived are then applied too.
     func noteLag(after heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {
-        guard !heartbeat.isSign, let peer = link.peerReplica, let made = link.receiving.lastBeat?.madeMilliseconds
+        guard !heartbeat.isSign, let peer = link.peerReplica, let made = link.receiving.lastBeat?.madeAt
         else { return }
         let interval = heartbeatIntervalMilliseconds
         network.change(peer) {
-            let covered = max(made, $0.lag?.coveredMilliseconds ?? .min)
-            $0.lag = StreamLag(coveredMilliseconds: covered, intervalMilliseconds: interval, now)
+            let covered = max(made, $0.lag?.coveredAt ?? .distantPast)
+            $0.lag = StreamLag(coveredAt: covered, intervalMilliseconds: interval, now)
         }
     }
 }
@@ -58,10 +58,9 @@ extension PeerLink {
     /// all frames, because it has waited behind none. It was sent within `handshakeMilliseconds` of the link's opening,
     /// but a node with a full disk reads it much later.
     func noteFirstClockReading(unixMilliseconds: Int64, handshakeMilliseconds: Int64, _ now: Moment) {
-        let arrival = Moment(
-            unixMilliseconds: now.unixMilliseconds,
-            monotonicMilliseconds: min(now.monotonicMilliseconds, openedMilliseconds + handshakeMilliseconds))
+        let arrivedAt = min(now.monotonic, openedAt + handshakeMilliseconds)
+        let arrival = Moment(machine: now.unix, monotonic: arrivedAt, raw: now.raw, clusterLead: nil)
         receiving.heartbeatDelay.begin(
-            unixMilliseconds: unixMilliseconds, openedMilliseconds: openedMilliseconds, arrival)
+            unixMilliseconds: unixMilliseconds, openedAt: openedAt, arrival)
     }
 }

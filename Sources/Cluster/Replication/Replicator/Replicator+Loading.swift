@@ -15,7 +15,7 @@ struct Loading {
         /// This node has not caught up with any member.
         case untold
         /// The node has caught up with one member. Until the deadline it also waits for the other reachable ones.
-        case told(deadlineMilliseconds: Int64)
+        case told(deadline: MonotonicTime)
         /// The node is a member once the log is durable up to here.
         case syncing(endPosition: UInt64)
     }
@@ -25,7 +25,7 @@ struct Loading {
     var hasStaleData = false
     /// The node takes no new cluster id before the log is durable up to here.
     var discardedPosition: UInt64 = 0
-    var nextLineMilliseconds = Int64.min
+    var nextLine = MonotonicTime.distantPast
 
     static let lineIntervalMilliseconds: Int64 = 10_000
 }
@@ -61,9 +61,9 @@ extension Replicator {
             }
         }
         if network.formation.isWaiting { network.askContacts(now) }
-        guard !network.formation.isMember, now.monotonicMilliseconds >= loading.nextLineMilliseconds else { return }
-        let isFirst = loading.nextLineMilliseconds == .min
-        loading.nextLineMilliseconds = now.monotonicMilliseconds + Loading.lineIntervalMilliseconds
+        guard !network.formation.isMember, now.monotonic >= loading.nextLine else { return }
+        let isFirst = loading.nextLine == .distantPast
+        loading.nextLine = now.monotonic + Loading.lineIntervalMilliseconds
         log(isFirst ? .notice : .warning, "this node answers LOADING: \(obstacle)")
     }
 
@@ -191,7 +191,7 @@ extension Replicator {
             })
         {
             loading.phase = .told(
-                deadlineMilliseconds: now.monotonicMilliseconds + settings.timing.recoveryMilliseconds)
+                deadline: now.monotonic + settings.timing.recoveryMilliseconds)
         }
         if case .told(let deadline) = loading.phase {
             let awaited = network.targets.filter {
@@ -199,7 +199,7 @@ extension Replicator {
             }
             .filter { target in !(source(target).map { hasShownAll($0) } ?? false) }
             let isBeingTold = awaited.contains { $0.refusesAsDuplicate || source($0) != nil }
-            guard awaited.isEmpty || !isBeingTold && now.monotonicMilliseconds >= deadline else { return }
+            guard awaited.isEmpty || !isBeingTold && now.monotonic >= deadline else { return }
             loading.phase = .syncing(endPosition: node.backlog.end)
             if node.backlog.log != nil { network.actions.append(.syncLog) }
         }

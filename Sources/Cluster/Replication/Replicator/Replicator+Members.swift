@@ -135,8 +135,8 @@ extension Replicator {
         let links = (staying.isEmpty ? others : staying).compactMap { network.downstream(from: $0.replica) }
         let lacking = links.reduce(network.holdings.own.complete) { $0.subtracting($1.receiving.coveredPartitions) }
         guard !lacking.isEmpty, !faults.contains(.leavesUncovered) else { return true }
-        guard now.monotonicMilliseconds >= nextCoverageMilliseconds else { return false }
-        nextCoverageMilliseconds = now.monotonicMilliseconds + settings.timing.heartbeatIdleMilliseconds
+        guard now.monotonic >= nextCoverage else { return false }
+        nextCoverage = now.monotonic + settings.timing.heartbeatIdleMilliseconds
         for link in links {
             link.send(.versionsRequest)
             guard link.receiving.comparison.isPeerComplete == true else {

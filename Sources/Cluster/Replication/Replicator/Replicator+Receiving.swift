@@ -64,7 +64,7 @@ extension Replicator {
         network.counters.framesMergedInParallel &+= count
         link.receiving.framesReceived &+= count
         link.receiving.framesApplied &+= count
-        if count > 0 { link.receiving.appliedMilliseconds = now.monotonicMilliseconds }
+        if count > 0 { link.receiving.appliedAt = now.monotonic }
         for place in outcome.left where acceptWholeFrames(bytes.slice(place.lowerBound, place.count), link, now) == nil
         {
             return nil
@@ -106,7 +106,7 @@ extension Replicator {
                     return nil
                 }
                 // The stream is making progress, so the frame need not be fetched from another peer: see `isCatchingUp`.
-                link.receiving.appliedMilliseconds = now.monotonicMilliseconds
+                link.receiving.appliedAt = now.monotonic
                 if let (partition, stamp, records) = FrameCodec.peekLarge(rest), mayStage(in: partition) {
                     _ = staged.stage(records, stamp: stamp, partition: partition, link: link.number, executor)
                 }
@@ -221,12 +221,12 @@ extension Replicator {
         case .applied:
             network.counters.framesApplied &+= 1
             link.receiving.framesApplied &+= 1
-            link.receiving.appliedMilliseconds = now.monotonicMilliseconds
+            link.receiving.appliedAt = now.monotonic
             if !held.isEmpty { retry(header.partition, now) }
         case .duplicate:
             network.counters.duplicates &+= 1
             link.receiving.framesApplied &+= 1
-            link.receiving.appliedMilliseconds = now.monotonicMilliseconds
+            link.receiving.appliedAt = now.monotonic
         case .gap:
             network.counters.gaps &+= 1
             hold(header, bytes: bytes, link: link, now: now)
@@ -267,9 +267,9 @@ extension Replicator {
     @inline(never)
     private func noteUndecodable(_ write: Culprit?, of author: Replica, _ now: Moment) {
         probe("a frame cannot be decoded")
-        let steady = now.monotonicMilliseconds
+        let steady = now.monotonic
         let former = node.health.undecodableFrame.withLock { exchange(&$0, with: (write, author, steady)) }
-        if let former, steady - former.milliseconds < 10_000 { return }
+        if let former, steady - former.time < 10_000 { return }
         log(
             .error,
             "\(write?.description ?? "a write of " + author.label) cannot be decoded, so this node fetches its author's data "

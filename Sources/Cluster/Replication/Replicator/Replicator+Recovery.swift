@@ -29,7 +29,7 @@ extension Replicator {
     }
 
     func startRecovery(_ now: Moment) {
-        recovery.ask(until: now.monotonicMilliseconds + settings.timing.recoveryMilliseconds)
+        recovery.ask(until: now.monotonic + settings.timing.recoveryMilliseconds)
         recoveryGate = .recovering
     }
 
@@ -65,7 +65,7 @@ extension Replicator {
     /// Restarts the wait for the peers' answers. Call when the other process with this id is gone, because the peer
     /// that knew it is about to report its writes.
     func askAgain(_ now: Moment) {
-        recovery.wait(until: now.monotonicMilliseconds + settings.timing.recoveryMilliseconds)
+        recovery.wait(until: now.monotonic + settings.timing.recoveryMilliseconds)
     }
 
     func advanceRecovery(_ now: Moment) {
@@ -98,14 +98,14 @@ extension Replicator {
     /// Whether the node may stop waiting for silent peers. One with a complete disk stops before the deadline, because
     /// it only needs to learn whether it was replaced or expelled meanwhile.
     private func hasWaitedEnough(_ now: Moment) -> Bool {
-        let left = recovery.deadlineMilliseconds - now.monotonicMilliseconds
+        let left = recovery.deadline - now.monotonic
         if left <= 0 || !recovery.isWhole { return left <= 0 }
         return hasWaitedBriefly(now)
             || network.targets.allSatisfy { $0.isSelf || $0.isUnreachable || network.isDeserted($0) || hasTold($0) }
     }
 
     func hasWaitedBriefly(_ now: Moment) -> Bool {
-        recovery.deadlineMilliseconds - now.monotonicMilliseconds <= settings.timing.recoveryMilliseconds * 9 / 10
+        recovery.deadline - now.monotonic <= settings.timing.recoveryMilliseconds * 9 / 10
     }
 
     /// Whether this node has caught up with every dial target and every member. Both are checked, because a member that
@@ -250,7 +250,7 @@ extension Replicator {
     /// Rejects writes with an error that names the absent members, because no spare replica id was found. It first
     /// waits one more recovery period, in which a member may give a spare.
     private func reportLackOfSpares(_ now: Moment) {
-        guard now.monotonicMilliseconds - settings.timing.recoveryMilliseconds >= recovery.deadlineMilliseconds else {
+        guard now.monotonic - settings.timing.recoveryMilliseconds >= recovery.deadline else {
             return
         }
         // The connected members are about to answer, as they are when a long join has just ended.

@@ -40,11 +40,11 @@ extension Replicator {
                 leads = true
             }
             guard leads else { continue }
-            let due = now.monotonicMilliseconds + (mayCome ? settings.timing.gapMilliseconds : 0)
+            let due = now.monotonic + (mayCome ? settings.timing.gapMilliseconds : 0)
             repair.insert(
                 RepairPlan.Need(
                     partition: entry.partition, link: link.number, wanted: entry.versions, isOfOrigin: isOfOrigin,
-                    dueMilliseconds: due))
+                    due: due))
         }
         network.notify(.versionsReported(report, link))
         // From now on, all of the peer's own writes arrive in its stream.
@@ -70,7 +70,7 @@ extension Replicator {
     func isCatchingUp(_ replica: Replica, _ now: Moment) -> Bool {
         let gap = settings.timing.gapMilliseconds
         guard let link = network.downstream(from: replica), !hasHoles(link) else { return false }
-        return link.receiving.appliedMilliseconds > now.monotonicMilliseconds - gap
+        return link.receiving.appliedAt > now.monotonic - gap
             && fences[replica].unixMilliseconds < now.unixMilliseconds - gap
     }
 
@@ -92,7 +92,7 @@ extension Replicator {
             RepairPlan.Need(
                 partition: partition, link: link.number, wanted: VersionVector(end.map { [$0] } ?? []),
                 isOfOrigin: true,
-                dueMilliseconds: now.monotonicMilliseconds + delay), renews: renews)
+                due: now.monotonic + delay), renews: renews)
     }
 
     /// Sends the requests that are due.
@@ -102,7 +102,7 @@ extension Replicator {
         let catchingUp = recovery.isAsking ? [] : network.peers.map(\.identity.replica).filter { isCatchingUp($0, now) }
         let waiting = postponed.union(node.parked.partitions)
         let due = repair.takeDue(
-            nowMilliseconds: now.monotonicMilliseconds, isOpen: { self.network.link($0)?.isEstablished == true },
+            now: now.monotonic, isOpen: { self.network.link($0)?.isEstablished == true },
             isCovered: { self.executor.versions($0.partition).covers($0.wanted) },
             isAhead: { $0.wanted.stamps.contains { self.network.isTooFarAhead($0, now) } },
             isComing: { waiting.contains($0.partition) || self.isComing($0, from: catchingUp) })
@@ -205,7 +205,7 @@ extension Replicator {
     private func postpone(_ request: UInt64, _ link: PeerLink, _ now: Moment, lackingBytes: Int = 0) {
         let pause = lackingBytes > 0 ? 5000 + Int64(repair.unmergedBytes >> 15) : settings.timing.gapMilliseconds
         repair.postpone(
-            request: request, link: link.number, until: now.monotonicMilliseconds + pause, lackingBytes: lackingBytes)
+            request: request, link: link.number, until: now.monotonic + pause, lackingBytes: lackingBytes)
         link.receiving.stateRequest = nil
     }
 
@@ -276,14 +276,14 @@ extension Replicator {
 
     /// Requests a peer's version report if its fence for some replica has been ahead of the local one for a while.
     func askAboutLeads(_ applied: VersionVector, _ link: PeerLink, _ now: Moment) {
-        guard now.monotonicMilliseconds >= link.receiving.nextLeadMilliseconds, hasConfirmedAll(link) else { return }
+        guard now.monotonic >= link.receiving.nextLead, hasConfirmedAll(link) else { return }
         let late = UInt64(settings.timing.gapMilliseconds) << Stamp.counterBits
         let leads = applied.stamps.contains {
             $0.replica != replica && network.members.current($0.replica)?.status.isGone != true
                 && $0.tick > fences[$0.replica].tick &+ late && !isCatchingUp($0.replica, now)
         }
         guard leads, link.receiving.comparison.isFinished else { return }
-        link.receiving.nextLeadMilliseconds = now.monotonicMilliseconds + settings.timing.gapMilliseconds
+        link.receiving.nextLead = now.monotonic + settings.timing.gapMilliseconds
         link.send(.versionsRequest)
     }
 }

@@ -57,7 +57,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var flushedBytesInTurn = 0
     var repair = RepairPlan()
     /// When a leaving node next asks its peers what they have.
-    var nextCoverageMilliseconds = Int64.min
+    var nextCoverage = MonotonicTime.distantPast
     /// Set when the process is about to end.
     var handOver: FinalDelivery?
 
@@ -143,7 +143,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     func tick(_ now: Moment) {
         // Check before raising any fence: a fence from a wrong clock cannot be withdrawn.
         checkClock(now)
-        if now.monotonicMilliseconds >= pace.nextMilliseconds { beat(now) }
+        if now.monotonic >= pace.nextDue { beat(now) }
         settle()
         flushedBytesInTurn = 0
         retryPostponed(now)
@@ -154,7 +154,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         advanceRecovery(now)
         leaveWhenAcknowledged(now)
         if exchange(&executor.hasMetWaiters, with: false) {
-            acknowledger.waitersMilliseconds = now.monotonicMilliseconds
+            acknowledger.waitersSeenAt = now.monotonic
         }
         acknowledger.load.update(ticks: executor.locking.ticks(), now)
         acknowledger.tick(hasHoles: hasHoles)
@@ -167,15 +167,15 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
             && network.formation.isMember
     }
 
-    func nextTickMilliseconds(_ now: Moment) -> Int64 {
-        if recovery.phase == .opening { return now.monotonicMilliseconds }
-        var next = min(pace.nextMilliseconds, repair.nextDueMilliseconds(after: now.monotonicMilliseconds) ?? .max)
+    func nextTick(_ now: Moment) -> MonotonicTime {
+        if recovery.phase == .opening { return now.monotonic }
+        var next = min(pace.nextDue, repair.nextDue(after: now.monotonic) ?? .distantFuture)
         for link in network.links where link.isEstablished && link.stream.isEmpty {
             guard link.sending.awaitsEntry || link.sending.owesPosition && isPositionWanted(link) else { continue }
-            next = min(next, now.monotonicMilliseconds + 1)
+            next = min(next, now.monotonic + 1)
         }
-        if !postponed.isEmpty { next = min(next, now.monotonicMilliseconds + 5) }
-        return min(next, acknowledger.throttle.nextMilliseconds(now))
+        if !postponed.isEmpty { next = min(next, now.monotonic + 5) }
+        return min(next, acknowledger.throttle.nextDue(now))
     }
 
     func receive(_ message: LinkMessage, _ link: PeerLink, _ now: Moment) {

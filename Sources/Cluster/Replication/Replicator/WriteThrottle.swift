@@ -2,6 +2,7 @@
 ///
 /// Otherwise the peer would fall out of the backlog, and catching up would cost it even more. Writes pause for a part of
 /// each period, so the delay of one write and the loss of throughput are both bounded.
+import A2Base
 import A2Membership
 
 struct WriteThrottle {
@@ -10,7 +11,7 @@ struct WriteThrottle {
     /// up to date.
     struct Lag {
         private var isDueToMerging = false
-        private var notedMilliseconds = Int64.min
+        private var notedAt = MonotonicTime.distantPast
 
         /// A peer that is silent for longer does not count as saturated, because a saturated one still acknowledges far
         /// more often.
@@ -20,19 +21,19 @@ struct WriteThrottle {
         mutating func note(unsentShare: Double, isSaturated: Bool, _ now: Moment) {
             isDueToMerging = unsentShare < WriteThrottle.shareMin / 2 || isSaturated && counts(now)
             wasSaturated = isSaturated
-            notedMilliseconds = now.monotonicMilliseconds
+            notedAt = now.monotonic
         }
 
         private var wasSaturated = false
 
         private func counts(_ now: Moment) -> Bool {
-            isDueToMerging && notedMilliseconds > now.monotonicMilliseconds - Self.silenceMillisecondsMax
+            isDueToMerging && notedAt > now.monotonic - Self.silenceMillisecondsMax
         }
 
         func throttles(_ now: Moment) -> Bool { wasSaturated && counts(now) }
     }
 
-    private var periodEndMilliseconds = Int64.min
+    private var periodEnd = MonotonicTime.distantPast
 
     private static let periodMilliseconds: Int64 = 20
     private static let pauseMillisecondsMax = 15.0
@@ -40,15 +41,15 @@ struct WriteThrottle {
     private static let shareMin = 0.25
     private static let shareMax = 0.5
 
-    func nextMilliseconds(_ now: Moment) -> Int64 {
-        periodEndMilliseconds > now.monotonicMilliseconds ? periodEndMilliseconds : .max
+    func nextDue(_ now: Moment) -> MonotonicTime {
+        periodEnd > now.monotonic ? periodEnd : .distantFuture
     }
 
     /// The length in milliseconds of a write pause that begins now. Nil if the unsent share is small, or the current
     /// period already has its pause.
     mutating func pauseMilliseconds(unsentShare: Double, _ now: Moment) -> Int64? {
-        guard unsentShare > Self.shareMin, now.monotonicMilliseconds >= periodEndMilliseconds else { return nil }
-        periodEndMilliseconds = now.monotonicMilliseconds + Self.periodMilliseconds
+        guard unsentShare > Self.shareMin, now.monotonic >= periodEnd else { return nil }
+        periodEnd = now.monotonic + Self.periodMilliseconds
         let excess = min((unsentShare - Self.shareMin) / (Self.shareMax - Self.shareMin), 1)
         return max(Int64(excess * Self.pauseMillisecondsMax), 1)
     }
@@ -59,13 +60,13 @@ struct MergeLoad {
     private(set) var isSaturated = false
     var mergingTicks: UInt64 = 0
     private var startTicks: UInt64 = 0
-    private var dueMilliseconds = Int64.min
+    private var due = MonotonicTime.distantPast
 
     private static let windowMilliseconds: Int64 = 100
 
     mutating func update(ticks: UInt64, _ now: Moment) {
-        guard now.monotonicMilliseconds >= dueMilliseconds else { return }
-        dueMilliseconds = now.monotonicMilliseconds + Self.windowMilliseconds
+        guard now.monotonic >= due else { return }
+        due = now.monotonic + Self.windowMilliseconds
         isSaturated = exchange(&mergingTicks, with: 0) > (ticks &- exchange(&startTicks, with: ticks)) / 2
     }
 }

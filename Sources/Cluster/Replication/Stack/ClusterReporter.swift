@@ -19,12 +19,12 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     private let replicator: Replicator<Locking>
     private var eviction = EvictionWatch()
     private var seniority = Seniority()
-    private var startMilliseconds: Int64?
-    private var dueMilliseconds: Int64 = 0
+    private var start: MonotonicTime?
+    private var due: MonotonicTime = .zero
     /// The value of `presentActivity` at the last report.
     private var activity: UInt64 = 0
     /// A quiet node puts the next report off until this time, unless frames come or go.
-    private var quietUntilMilliseconds: Int64 = 0
+    private var quietUntil: MonotonicTime = .zero
 
     init(_ replicator: Replicator<Locking>) {
         network = replicator.network
@@ -35,17 +35,17 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     func handle(_ event: PeerEvent, _ now: Moment) {
         switch event {
         case .statusChanged:
-            dueMilliseconds = min(dueMilliseconds, now.monotonicMilliseconds)
-            quietUntilMilliseconds = 0
-        case .linkClosed, .membersChanged, .holdingsChanged, .planChanged: quietUntilMilliseconds = 0
+            due = min(due, now.monotonic)
+            quietUntil = .zero
+        case .linkClosed, .membersChanged, .holdingsChanged, .planChanged: quietUntil = .zero
         case .enteredCluster: publish(now)
         case .linkEstablished(let link, _): announceEntrance(on: link)
         default: break
         }
     }
 
-    func nextTickMilliseconds(_ now: Moment) -> Int64 {
-        activity == presentActivity ? max(dueMilliseconds, quietUntilMilliseconds) : dueMilliseconds
+    func nextTick(_ now: Moment) -> MonotonicTime {
+        activity == presentActivity ? max(due, quietUntil) : due
     }
 
     private var presentActivity: UInt64 { node.backlog.end &+ network.counters.framesReceived }
@@ -63,21 +63,21 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func publishIfDue(_ now: Moment) {
-        if now.monotonicMilliseconds >= nextTickMilliseconds(now) { publish(now) }
+        if now.monotonic >= nextTick(now) { publish(now) }
     }
 
     func publish(_ now: Moment) {
         // The last report has expired, so this process was paused. It may never see a peer as silent, but the peers
         // have sent its clients elsewhere.
-        if now.monotonicMilliseconds >= network.counters.expiryMilliseconds {
+        if now.monotonic >= network.counters.expiry {
             seniority = Seniority()
             network.notify(.wasPaused)
         }
         // Let the report expire one heartbeat interval early, because peers count the silence from the last heartbeat,
         // which may precede the pause.
         let pauseMillisecondsMax = ClusterReport.Peer.silentMillisecondsMax - settings.timing.heartbeatIdleMilliseconds
-        network.counters.expiryMilliseconds = now.monotonicMilliseconds + pauseMillisecondsMax
-        dueMilliseconds = now.monotonicMilliseconds + reportMilliseconds
+        network.counters.expiry = now.monotonic + pauseMillisecondsMax
+        due = now.monotonic + reportMilliseconds
         let stability = replicator.stability
         var report = network.counters
         report.counted = stability.counted
@@ -109,8 +109,8 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             if entry.replica.isPooled { report.pooledReplicas[entry.replica] = entry.node }
             if entry.replica != replica { report.peers.append(status(entry, now)) }
         }
-        report.monotonicMilliseconds = now.monotonicMilliseconds
-        let verdict = ServiceVerdict(node, report, nowMilliseconds: now.monotonicMilliseconds)
+        report.monotonicTime = now.monotonic
+        let verdict = ServiceVerdict(node, report, now: now.monotonic)
         fitness.announce(verdict.fitness, now)
         if settings.entrance != nil {
             updateSeniority(isReady: verdict.takesSentinelClients, report.peers.filter(\.isPresent), now)
@@ -118,9 +118,9 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         report.entrance = entrance
         let isUnchanged = activity == presentActivity
         activity = presentActivity
-        quietUntilMilliseconds =
+        quietUntil =
             isUnchanged && isQuiet(report)
-            ? now.monotonicMilliseconds + settings.timing.detector.probeMilliseconds / 4 : 0
+            ? now.monotonic + settings.timing.detector.probeMilliseconds / 4 : .zero
         node.cluster.withLock { $0 = report }
         replicator.executor.publishCounters()
     }
@@ -171,9 +171,9 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
         status.roundTripMilliseconds = peer.roundTripMilliseconds
         status.silentMilliseconds = network.detector.silentMilliseconds(of: entry.replica, now)
         if (status.silentMilliseconds ?? .max) > returnMilliseconds {
-            network.change(entry.replica) { $0.lastSilenceMilliseconds = now.monotonicMilliseconds }
+            network.change(entry.replica) { $0.lastSilence = now.monotonic }
         }
-        status.hasJustReturned = peer.lastSilenceMilliseconds > now.monotonicMilliseconds - returnMilliseconds
+        status.hasJustReturned = peer.lastSilence > now.monotonic - returnMilliseconds
         status.entrance = peer.upstream.flatMap(network.link)?.entrance
         status.keysRepaired = peer.keysRepaired
         status.framesSent = peer.framesSent
@@ -196,7 +196,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
             status.entrance = status.entrance ?? link.entrance
             status.partitionsMissing = replicator.repair.count(link: link.number)
             status.incoming = replicator.hasHoles(link) || status.partitionsMissing > 0 ? .syncing : .up
-            status.lagMilliseconds = status.lag?.milliseconds(at: now.monotonicMilliseconds)
+            status.lagMilliseconds = status.lag?.milliseconds(at: now.monotonic)
             status.framesReceived &+= link.receiving.framesApplied
             status.bytesSent &+= link.bytesSent
             status.bytesReceived &+= link.bytesReceived
@@ -208,21 +208,21 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     /// fence as an earlier run of this node stored it. A new member has no fence, and if its heartbeat is overdue, this
     /// node may lack all of its writes. They are later than the stable cut.
     private func lag(behind peer: Replica, _ now: Moment) -> StreamLag? {
-        let start = startMilliseconds ?? now.monotonicMilliseconds
-        startMilliseconds = start
+        let start = self.start ?? now.monotonic
+        self.start = start
         if let lag = network.peer(peer)?.lag { return lag }
-        func monotonicMilliseconds(of stamp: Stamp) -> Int64 {
-            now.monotonicMilliseconds - (now.unixMilliseconds - stamp.unixMilliseconds)
+        func monotonicTime(of stamp: Stamp) -> MonotonicTime {
+            now.monotonic - (now.unixMilliseconds - stamp.unixMilliseconds)
         }
         if case let fence = replicator.fences[peer], !fence.isZero {
-            return StreamLag(coveredMilliseconds: min(monotonicMilliseconds(of: fence), start))
+            return StreamLag(coveredAt: min(monotonicTime(of: fence), start))
         }
         guard network.formation.isMember,
-            let opened = network.downstream(from: peer)?.openedMilliseconds,
-            now.monotonicMilliseconds - opened > returnMilliseconds
+            let opened = network.downstream(from: peer)?.openedAt,
+            now.monotonic - opened > returnMilliseconds
         else { return nil }
         let cut = replicator.stability.cut
-        return StreamLag(coveredMilliseconds: cut.isZero ? start : min(monotonicMilliseconds(of: cut), opened))
+        return StreamLag(coveredAt: cut.isZero ? start : min(monotonicTime(of: cut), opened))
     }
 
     /// Why this node has no link to a member; nil if the reason is unknown, or the member has departed.

@@ -11,7 +11,7 @@ import Synchronization
 struct EvictionWatch {
     /// The total evictions of all loops at the last check.
     private var evictedKeys: UInt64 = 0
-    private var latestMilliseconds: Int64?
+    private var lastEviction: MonotonicTime?
     private var isWarning = false
 
     /// How long the warning persists after the last eviction.
@@ -20,11 +20,11 @@ struct EvictionWatch {
     /// The warning about this node's evictions, for clients and the log; empty if there is none.
     mutating func update(_ network: PeerNetwork, _ now: Moment) -> String {
         let evicted = network.node.statistics.counts.evictedKeys
-        if evicted > evictedKeys { latestMilliseconds = now.monotonicMilliseconds }
+        if evicted > evictedKeys { lastEviction = now.monotonic }
         evictedKeys = evicted
         let isRecent =
-            latestMilliseconds.map {
-                now.monotonicMilliseconds - $0 < EvictionWatch.warningMilliseconds
+            lastEviction.map {
+                now.monotonic - $0 < EvictionWatch.warningMilliseconds
             } ?? false
         let text = isRecent ? Self.warning(network) : ""
         if !text.isEmpty, !isWarning { network.log(.warning, text) }

@@ -8,8 +8,8 @@ import A2PeerWire
 final class HealthExchange: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.health]
-    private var sent: (number: Int, codes: [Finding.Code], milliseconds: Int64)?
-    private var dueMilliseconds = Int64.min
+    private var sent: (number: Int, codes: [Finding.Code], time: MonotonicTime)?
+    private var due = MonotonicTime.distantPast
 
     /// How often a turn checks for a new health report. The exchange has no timer, because `ClusterReporter` causes a
     /// turn several times a second.
@@ -26,7 +26,7 @@ final class HealthExchange: PeerProtocol {
         guard let health = NodeHealth(decoding: bytes) else { return network.fail(link, "a malformed health report") }
         guard health.settings["version"]?.hasPrefix("0.10.") != true else { return refuseUnsupported(peer, now) }
         node.health.receive(
-            health, from: peer.replica, nowMilliseconds: now.monotonicMilliseconds,
+            health, from: peer.replica, now: now.monotonic,
             unixMilliseconds: now.unixMilliseconds)
         node.memory.note(
             roomBytes: health.figures[HealthMonitor.roomFigure].map { Int(min(max($0, 0), 1 << 32)) << 20 },
@@ -52,24 +52,24 @@ final class HealthExchange: PeerProtocol {
         case .streamStarted: sent = nil
         case .linkClosed(let link, wasCurrent: true) where !link.isUpstream:
             guard let peer = link.peer else { break }
-            node.health.noteLinkClosed(from: peer.replica, nowMilliseconds: node.process.steadyMilliseconds())
+            node.health.noteLinkClosed(from: peer.replica, now: node.process.monotonicTime())
             node.memory.note(roomBytes: nil, ofPeer: peer.node)
         default: break
         }
     }
 
     func tick(_ now: Moment) {
-        guard now.monotonicMilliseconds >= dueMilliseconds else { return }
-        dueMilliseconds = now.monotonicMilliseconds + Self.lookMilliseconds
+        guard now.monotonic >= due else { return }
+        due = now.monotonic + Self.lookMilliseconds
         // Skip a report that a joiner made before it got its present name.
         guard let (health, number) = node.health.latest, number != sent?.number, health.name == node.name else {
             return
         }
         let codes = health.findings.map(\.code)
-        if let sent, sent.codes == codes, now.monotonicMilliseconds - sent.milliseconds < Self.refreshMilliseconds {
+        if let sent, sent.codes == codes, now.monotonic - sent.time < Self.refreshMilliseconds {
             return
         }
-        sent = (number, codes, now.monotonicMilliseconds)
+        sent = (number, codes, now.monotonic)
         health.encoded.withView { bytes in
             // Skip links with much unsent output: a peer with a full disk may not read its link for hours.
             for link in network.upstreams where link.unsentByteCount < settings.bounds.linkOutputBytesMax / 4 {

@@ -95,12 +95,12 @@ public final class PeerStack<Locking: PartitionLocking> {
     }
 
     /// Runs the due timers and fills the links' outputs. Returns the latest monotonic time for the next call.
-    public func turn(_ now: Moment) -> Int64 {
+    public func turn(_ now: Moment) -> MonotonicTime {
         network.setStreamClock(now)
         if isStreamTurn(now) {
             replicator.acknowledger.tick(hasHoles: replicator.hasHoles)
-            if network.fillLinks(now) { return now.monotonicMilliseconds }
-            return max(min(schedule.dueMilliseconds, network.nextStreamMilliseconds(now)), now.monotonicMilliseconds)
+            if network.fillLinks(now) { return now.monotonic }
+            return max(min(schedule.due, network.nextStream(now)), now.monotonic)
         }
         network.hasNews = false
         replicator.advanceFormation(now)
@@ -108,7 +108,7 @@ public final class PeerStack<Locking: PartitionLocking> {
         network.dropSilent(now)
         guard network.linksWithPeers else {
             reporter.publishIfDue(now)
-            return max(min(network.nextDialMilliseconds, reporter.nextTickMilliseconds(now)), now.monotonicMilliseconds)
+            return max(min(network.nextDial, reporter.nextTick(now)), now.monotonic)
         }
         network.runDetector(now)
         if quotas.isClockSetBack(now) { quotas.reviewShares(now) }
@@ -126,10 +126,10 @@ public final class PeerStack<Locking: PartitionLocking> {
                 moves.checkInvariants()
             }
         #endif
-        let timers = min(network.maintainDirectLinks(now), network.nextTickMilliseconds(now))
-        schedule.noteFullTurn(timersMilliseconds: timers, now)
-        let next = min(timers, network.nextBatchMilliseconds)
-        return hasMore ? now.monotonicMilliseconds : max(next, now.monotonicMilliseconds)
+        let timers = min(network.maintainDirectLinks(now), network.nextTick(now))
+        schedule.noteFullTurn(timersDue: timers, now)
+        let next = min(timers, network.nextBatch)
+        return hasMore ? now.monotonic : max(next, now.monotonic)
     }
 
     private func isStreamTurn(_ now: Moment) -> Bool {

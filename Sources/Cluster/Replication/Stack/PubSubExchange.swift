@@ -81,11 +81,11 @@ final class PubSubExchange: PeerProtocol {
 
     /// Asks for another turn at once if a queued message can be sent, because filling one link may have queued messages
     /// for another.
-    func nextTickMilliseconds(_ now: Moment) -> Int64 {
+    func nextTick(_ now: Moment) -> MonotonicTime {
         let isDue = network.upstreams.contains {
             $0.stream.isEmpty && (queues[$0.number]?.messages.first?.position ?? .max) <= $0.sending.cursor
         }
-        return isDue ? now.monotonicMilliseconds : .max
+        return isDue ? now.monotonic : .distantFuture
     }
 
     private func enqueue(_ message: Publication, _ link: PeerLink) -> Bool {

@@ -13,10 +13,10 @@ final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
     let kinds: [MessageKind] = [.reads]
     private let replicator: Replicator<Locking>
     private var round = ReportRound.off
-    private var roundStartMilliseconds: Int64 = 0
+    private var roundStart: MonotonicTime = .zero
     /// A peer may have received keys without their access history, so the next report round starts early.
     private var hasNewHolder = false
-    private var dueMilliseconds = Int64.min
+    private var due = MonotonicTime.distantPast
 
     /// The minimum interval between reports. The exchange has no timer: nodes evict only while they write, and writes
     /// cause turns.
@@ -55,8 +55,8 @@ final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func tick(_ now: Moment) {
-        guard now.monotonicMilliseconds >= dueMilliseconds else { return }
-        dueMilliseconds = now.monotonicMilliseconds + Self.intervalMilliseconds
+        guard now.monotonic >= due else { return }
+        due = now.monotonic + Self.intervalMilliseconds
         if round != .off { sendReports() }
         advanceRound(now)
         node.memory.reportRound.withLock { [round] in $0 = round }
@@ -79,12 +79,12 @@ final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
             round = .off
             return
         }
-        let elapsedSeconds = (now.monotonicMilliseconds - roundStartMilliseconds) / 1000
+        let elapsedSeconds = (now.monotonic - roundStart) / 1000
         guard round == .off || elapsedSeconds >= 1 else { return }
         let seconds = wantedRoundSeconds()
         guard round == .off || hasNewHolder || elapsedSeconds >= seconds else { return }
         round = round.next(seconds: UInt8(seconds))
-        roundStartMilliseconds = now.monotonicMilliseconds
+        roundStart = now.monotonic
         hasNewHolder = false
     }
 

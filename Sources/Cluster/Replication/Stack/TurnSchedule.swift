@@ -1,9 +1,10 @@
 /// Decides when a turn only has to send and merge frames, so that a busy node runs the other protocols less often.
+import A2Base
 import A2Membership
 
 struct TurnSchedule {
-    private var lastFullMilliseconds = Int64.min
-    private var timersMilliseconds = Int64.min
+    private var lastFull = MonotonicTime.distantPast
+    private var timersDue = MonotonicTime.distantPast
     private var durablePosition: UInt64?
     private var traffic: UInt64 = 0
 
@@ -14,14 +15,14 @@ struct TurnSchedule {
     mutating func isStreamTurn(traffic: UInt64, durablePosition: UInt64?, _ now: Moment) -> Bool {
         let isSynced = exchange(&self.durablePosition, with: durablePosition) != durablePosition
         return exchange(&self.traffic, with: traffic) != traffic && !isSynced
-            && now.monotonicMilliseconds < min(timersMilliseconds, lastFullMilliseconds + Self.pollMilliseconds)
+            && now.monotonic < min(timersDue, lastFull + Self.pollMilliseconds)
     }
 
-    mutating func noteFullTurn(timersMilliseconds: Int64, _ now: Moment) {
-        self.timersMilliseconds = timersMilliseconds
-        lastFullMilliseconds = now.monotonicMilliseconds
+    mutating func noteFullTurn(timersDue: MonotonicTime, _ now: Moment) {
+        self.timersDue = timersDue
+        lastFull = now.monotonic
     }
 
     /// After a stream turn: when the next full one is due.
-    var dueMilliseconds: Int64 { min(timersMilliseconds, lastFullMilliseconds + 2 * Self.pollMilliseconds) }
+    var due: MonotonicTime { min(timersDue, lastFull + 2 * Self.pollMilliseconds) }
 }

@@ -10,13 +10,13 @@ public struct ConversionCoordinator {
     private struct Member {
         var report: ConversionReport
         let requestNumber: UInt64
-        let heardMilliseconds: Int64
+        let lastHeard: MonotonicTime
     }
 
     public var faults = StrongFaults.injected
     private var members: [UInt8: Member] = [:]
     /// When this owner first saw the current phase.
-    private var sinceMilliseconds: Int64?
+    private var since: MonotonicTime?
     private var hasAllReports = false
 
     private static let silenceMillisecondsMax: Int64 = 10_000
@@ -26,7 +26,7 @@ public struct ConversionCoordinator {
     /// Records a member's report, which may begin a release or abort the attempt. Returns whether the report is new,
     /// and belongs to an attempt that is still under way.
     public mutating func take(
-        _ report: ConversionReport, from node: UInt8, number: UInt64, state: inout ConversionState, now: Int64
+        _ report: ConversionReport, from node: UInt8, number: UInt64, state: inout ConversionState, now: MonotonicTime
     ) -> Bool {
         if state.phase == .serving, report.order.attempt > state.attempt {
             state = ConversionState()
@@ -38,7 +38,7 @@ public struct ConversionCoordinator {
         guard state.isUnderWay, report.order.attempt == state.attempt || faults.contains(.ignoresAttempt),
             number > (members[node]?.requestNumber ?? 0)
         else { return false }
-        members[node] = Member(report: report, requestNumber: number, heardMilliseconds: now)
+        members[node] = Member(report: report, requestNumber: number, lastHeard: now)
         members[node]?.report.batch = CopyBatch()
         if !report.failure.isEmpty {
             abort(&state, because: "on node \(node) \(report.failure)")
@@ -64,15 +64,16 @@ public struct ConversionCoordinator {
         state.phase = phase
         state.copiers = []
         members = [:]
-        sinceMilliseconds = nil
+        since = nil
         hasAllReports = false
     }
 
     /// Takes the next step if all members are ready for it, and aborts if they take too long.
-    public mutating func review(_ state: inout ConversionState, owner: UInt8, knownMembers: [UInt8], now: Int64) {
+    public mutating func review(_ state: inout ConversionState, owner: UInt8, knownMembers: [UInt8], now: MonotonicTime)
+    {
         guard state.isUnderWay else { return }
-        let since = sinceMilliseconds ?? now
-        sinceMilliseconds = since
+        let since = self.since ?? now
+        self.since = since
         // A joiner may accept writes before the owner has heard of it, but its sponsor's report names it.
         let reported = faults.contains(.ignoresJoiners) ? [] : members.values.flatMap(\.report.members)
         let needed = Set(knownMembers + reported).sorted()
@@ -94,14 +95,14 @@ public struct ConversionCoordinator {
             guard now - since >= pause, !faults.contains(.pausesWithoutLimit) else { return }
             abort(&state, because: "node \(late) was not ready within \(pause) ms; check its lag, or raise PAUSE")
         } else if let silent = needed.first(where: {
-            now - (members[$0]?.heardMilliseconds ?? since) > Self.silenceMillisecondsMax
+            now - (members[$0]?.lastHeard ?? since) > Self.silenceMillisecondsMax
         }) {
             abort(&state, because: "node \(silent) does not answer, and all members must be up")
         } else if state.copiers.isEmpty {
             if hasAllReports { assignCopiers(&state, among: [owner] + needed) }
         } else if first(before: .caughtUp) == nil {
             state.phase = .frozen
-            sinceMilliseconds = now
+            self.since = now
         }
     }
 

@@ -12,7 +12,7 @@ public struct ConversionKeeper {
         var order: ConversionOrder
         var isOrdered: Bool
         /// When the request began, or its conversion was last seen to be under way with all members.
-        var sinceMilliseconds: Int64
+        var since: MonotonicTime
     }
 
     /// The conversions for which a `Converter` has to start.
@@ -20,23 +20,23 @@ public struct ConversionKeeper {
     private let node: Node
     private var requests: [Request] = []
     private var startedAttempts: [KeyspaceID: Int] = [:]
-    private var returnedMilliseconds: [KeyspaceID: Int64] = [:]
+    private var returnedAt: [KeyspaceID: MonotonicTime] = [:]
 
     private static let patienceMilliseconds: Int64 = 30_000
 
     init(_ node: Node) { self.node = node }
 
-    var isBusy: Bool { !requests.isEmpty || !returnedMilliseconds.isEmpty || !unstarted.isEmpty }
+    var isBusy: Bool { !requests.isEmpty || !returnedAt.isEmpty || !unstarted.isEmpty }
 
-    mutating func awaitAdoption(_ id: KeyspaceID, ticket: UInt64, now: Int64) {
+    mutating func awaitAdoption(_ id: KeyspaceID, ticket: UInt64, now: MonotonicTime) {
         requests.append(
-            Request(id: id, ticket: ticket, order: ConversionOrder(), isOrdered: true, sinceMilliseconds: now))
+            Request(id: id, ticket: ticket, order: ConversionOrder(), isOrdered: true, since: now))
     }
 
-    mutating func release(_ id: KeyspaceID, pauseMilliseconds: Int, ticket: UInt64, now: Int64) {
+    mutating func release(_ id: KeyspaceID, pauseMilliseconds: Int, ticket: UInt64, now: MonotonicTime) {
         var order = ConversionOrder()
         order.pauseMilliseconds = pauseMilliseconds
-        requests.append(Request(id: id, ticket: ticket, order: order, isOrdered: false, sinceMilliseconds: now))
+        requests.append(Request(id: id, ticket: ticket, order: order, isOrdered: false, since: now))
     }
 
     func fields(of old: KeyspaceCatalog.Entry, recoveredAs id: KeyspaceID) -> [(name: [UInt8], value: [UInt8])] {
@@ -46,11 +46,13 @@ public struct ConversionKeeper {
             + (old.release.map { [(KeyspaceCatalog.Field.release.name(of: id, node: node.id), $0.encoded)] } ?? [])
     }
 
-    mutating func step(_ catalog: KeyspaceCatalog, mayWrite: Bool, answers: inout [CatalogKeeper.Answer], now: Int64)
+    mutating func step(
+        _ catalog: KeyspaceCatalog, mayWrite: Bool, answers: inout [CatalogKeeper.Answer], now: MonotonicTime
+    )
         -> [Transaction]
     {
         var edits: [Transaction] = []
-        let returned = exchange(&returnedMilliseconds, with: [:])
+        let returned = exchange(&returnedAt, with: [:])
         for entry in catalog.entries where entry.isOpen {
             guard let order = entry.order else { continue }
             if !entry.isFinished(by: node.id), (startedAttempts[entry.id] ?? -1) < order.attempt {
@@ -66,7 +68,7 @@ public struct ConversionKeeper {
             }
             guard entry.isReturned else { continue }
             let since = returned[entry.id] ?? now
-            returnedMilliseconds[entry.id] = since
+            returnedAt[entry.id] = since
             // Delay the drop, because a request that is under way needs the keyspace's log to learn whether it has run.
             guard mayWrite, now - since > max(2 * node.cluster.keyspaces.timeoutMilliseconds, 10_000) else { continue }
             edits.append(.setCatalogFields([(KeyspaceCatalog.Field.dropped.name(of: entry.id), [])]))
@@ -85,7 +87,8 @@ public struct ConversionKeeper {
     }
 
     private func order(
-        _ request: inout Request, _ entry: KeyspaceCatalog.Entry, mayWrite: Bool, edits: inout [Transaction], now: Int64
+        _ request: inout Request, _ entry: KeyspaceCatalog.Entry, mayWrite: Bool, edits: inout [Transaction],
+        now: MonotonicTime
     ) -> String? {
         if entry.isReturned { return "+OK" }
         if entry.isConverting, let running = entry.release {
@@ -93,7 +96,7 @@ public struct ConversionKeeper {
         } else if let absent = node.unlinkedMembers.first {
             return "-ERR node \(absent) is unreachable, and all members must be up"
         } else if !mayWrite || !node.memberNodes.allSatisfy(entry.isFinished) {
-            guard now - request.sinceMilliseconds > Self.patienceMilliseconds else { return nil }
+            guard now - request.since > Self.patienceMilliseconds else { return nil }
             return mayWrite
                 ? "-ERR an earlier conversion has not finished; try again" : "-ERR this node accepts no writes"
         } else {
@@ -105,12 +108,12 @@ public struct ConversionKeeper {
         return nil
     }
 
-    private func follow(_ request: inout Request, _ entry: KeyspaceCatalog.Entry, now: Int64) -> String? {
+    private func follow(_ request: inout Request, _ entry: KeyspaceCatalog.Entry, now: MonotonicTime) -> String? {
         let absent = node.unlinkedMembers
-        let waitedMilliseconds = now - request.sinceMilliseconds
+        let waitedMilliseconds = now - request.since
         guard let outcome = entry.outcome, outcome.attempt >= request.order.attempt else {
             let canCommit = node.process.keyspaceStatuses().contains { $0.keyspace == entry.id && $0.canCommit }
-            if absent.isEmpty, canCommit, node.shutGate == nil { request.sinceMilliseconds = now }
+            if absent.isEmpty, canCommit, node.shutGate == nil { request.since = now }
             return waitedMilliseconds < Self.patienceMilliseconds
                 ? nil : "-UNCERTAIN The conversion ends once the keyspace has a quorum; A2.KEYSPACE LIST then shows how"
         }

@@ -13,7 +13,7 @@ final class OwnerTransfers {
         let keys: KeyCopier
         var sentCount = 0
         var last = CopyBatch()
-        var usedMilliseconds: Int64 = 0
+        var usedAt: MonotonicTime = .zero
 
         init(node: UInt8, reader: UInt64, keys: KeyCopier) {
             self.node = node
@@ -24,7 +24,7 @@ final class OwnerTransfers {
         var isOfRelease: Bool { reader == 0 }
     }
 
-    var steadyMilliseconds: Int64 = 0
+    var monotonicTime: MonotonicTime = .zero
     private let state: KeyspaceState
     private let scope: KeyspaceScope
     private var coordinator = ConversionCoordinator()
@@ -42,13 +42,13 @@ final class OwnerTransfers {
     func review(_ runner: RequestExecutor) {
         if state.conversion.isUnderWay {
             coordinator.review(
-                &state.conversion, owner: runner.node.id, knownMembers: runner.node.memberNodes, now: steadyMilliseconds
+                &state.conversion, owner: runner.node.id, knownMembers: runner.node.memberNodes, now: monotonicTime
             )
         }
         if feeds.isEmpty { return }
         feeds.removeAll {
             $0.isOfRelease
-                ? !state.conversion.isUnderWay : steadyMilliseconds - $0.usedMilliseconds > Self.unusedMillisecondsMax
+                ? !state.conversion.isUnderWay : monotonicTime - $0.usedAt > Self.unusedMillisecondsMax
         }
     }
 
@@ -82,7 +82,7 @@ final class OwnerTransfers {
         _ report: ConversionReport, _ id: RequestID, _ runner: RequestExecutor, answer: inout OwnerAnswer
     ) {
         let isNew = coordinator.take(
-            report, from: id.node, number: id.number, state: &state.conversion, now: steadyMilliseconds)
+            report, from: id.node, number: id.number, state: &state.conversion, now: monotonicTime)
         guard state.conversion.isUnderWay, report.order.attempt == state.conversion.attempt else { return }
         if state.isClosed { return coordinator.abort(&state.conversion, because: "the keyspace is being dropped") }
         if let request = report.feed {
@@ -111,7 +111,7 @@ final class OwnerTransfers {
             lost.failure = "the keyspace has got another owner"
             return lost
         }
-        feed.usedMilliseconds = steadyMilliseconds
+        feed.usedAt = monotonicTime
         guard request.sequence == feed.sentCount else { return feed.last }
         feed.keys.copyAgain(request.missing)
         feed.last = feed.keys.next(includesChanges: request.includesChanges, nowMilliseconds: state.time.milliseconds) {

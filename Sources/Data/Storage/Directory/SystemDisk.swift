@@ -118,7 +118,7 @@ public struct SystemDisk: Disk, Sendable {
     @inline(__always)
     public func sync(_ file: DiskFile, path: String) throws(StorageError) {
         while case let end = Self.hangEndMilliseconds.load(ordering: .relaxed), end > 0,
-            SystemClock.monotonicMilliseconds < end
+            SystemClock.monotonicTime < MonotonicTime(milliseconds: end)
         {
             MachineFacts.pause(milliseconds: 20)
         }

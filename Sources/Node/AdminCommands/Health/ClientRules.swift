@@ -76,7 +76,7 @@ let clientRules: [FindingRule] = [
     ) { facts in
         guard facts.disk.isDurable, let flush = facts.node.health.lastFlush.withLock({ $0 }),
             flush.undone == facts.node.cluster.records.current.fields[ClusterRecords.undoneField],
-            case let age = facts.steadyMilliseconds - flush.milliseconds, age < 600_000
+            case let age = facts.monotonicTime - flush.time, age < 600_000
         else { return [] }
         return [Observation(evidence: "a client has run FLUSHALL or FLUSHDB", ageMilliseconds: age)]
     },
@@ -128,7 +128,7 @@ private func refusedConnections(_ facts: HealthFacts) -> [Observation] {
 }
 
 private func stuckReader(_ facts: HealthFacts) -> [Observation] {
-    guard let reader = facts.readings.stuckReader, case let age = facts.steadyMilliseconds - reader.sinceMilliseconds,
+    guard let reader = facts.readings.stuckReader, case let age = facts.monotonicTime - reader.since,
         age >= 5000
     else { return [] }
     let unsent = String(humanBytes: reader.unsentBytes)

@@ -29,7 +29,7 @@ let conflictRules = [
             + "transfer, or had too many during a network partition.",
         nextStep: "see which keys belong where, and what that costs: a2 plan"
     ) { facts in
-        let count = facts.node.health.conflicts.uncheckedCountOfLastHour(now: facts.steadyMilliseconds)
+        let count = facts.node.health.conflicts.uncheckedCountOfLastHour(now: facts.monotonicTime)
         let unchecked = [Observation].when(
             count > 0, "\(countText(count, "claim")) of locks, jobs or values may have succeeded on two nodes")
         return recentConflicts(facts)
@@ -61,7 +61,7 @@ private func conflicts(_ call: inout Invocation) throws(CommandError) {
         call.reply.bulk(bytes: row.prefix.name)
         call.reply.field("kind", "\(row.kind)")
         call.reply.field("count", Int64(row.count))
-        call.reply.field("last-hour", Int64(row.countOfLastHour(now: call.node.process.steadyMilliseconds())))
+        call.reply.field("last-hour", Int64(row.countOfLastHour(now: call.node.process.monotonicTime())))
         call.reply.field("harmful", Int64(row.isHarmful(on: call.node) ? 1 : 0))
         call.reply.bulk("samples")
         call.reply.array(row.samples.count)
@@ -102,7 +102,7 @@ extension ConflictLog.Row {
 }
 
 private func recentConflicts(_ facts: HealthFacts) -> [Observation] {
-    let now = facts.node.process.steadyMilliseconds()
+    let now = facts.node.process.monotonicTime()
     let open = facts.node.health.conflicts.rows.filter {
         $0.countOfLastHour(now: now) > 0 && $0.isHarmful(on: facts.node)
     }

@@ -22,7 +22,7 @@ let crashRules: [FindingRule] = [
         nextStep: "run BGSAVE on the write's author before it restarts, and report this bug; see: a2 help crashes"
     ) { facts in
         guard let frame = facts.node.health.undecodableFrame.withLock({ $0 }),
-            facts.steadyMilliseconds - frame.milliseconds < undecodableMilliseconds
+            facts.monotonicTime - frame.time < undecodableMilliseconds
         else { return [] }
         let write = frame.write?.description ?? "a write of \(frame.author.label)"
         return [Observation(evidence: "\(write) cannot be decoded")]

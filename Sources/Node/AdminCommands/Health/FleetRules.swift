@@ -86,17 +86,17 @@ let fleetRules: [FindingRule] = [
 
 private func lateBackup(_ facts: HealthFacts) -> [Observation] {
     let backup = facts.backup
-    guard let since = backup.sinceMilliseconds else { return [] }
+    guard let since = backup.since else { return [] }
     let cause = backup.failure.map { ": " + $0 } ?? ""
     let patience = BackupReport.patienceMilliseconds(facts.settings)
-    let age = facts.steadyMilliseconds - (backup.shipped?.monotonicMilliseconds ?? since)
+    let age = facts.monotonicTime - (backup.shipped?.monotonicTime ?? since)
     if age > patience {
         return [Observation(evidence: "it has completed no backup for \(String(roughMilliseconds: age))\(cause)")]
     }
     if let failure = backup.fullFailure {
         return [Observation(evidence: "its last full backup has failed: \(failure)")]
     }
-    let fullAge = facts.steadyMilliseconds - (backup.fullMilliseconds ?? since)
+    let fullAge = facts.monotonicTime - (backup.lastFull ?? since)
     return .when(
         fullAge > Int64(facts.settings.integer(.backupEverySeconds)) * 2000 + patience,
         "its last full backup is \(String(roughMilliseconds: fullAge)) old\(cause)")
@@ -113,7 +113,7 @@ private func unrestorableTimes(_ facts: HealthFacts) -> [Observation] {
 private func failedCheck(_ facts: HealthFacts) -> [Observation] {
     let backup = facts.backup
     if let damage = backup.damage { return [Observation(evidence: damage)] }
-    let age = (backup.checkedMilliseconds ?? backup.sinceMilliseconds).map { facts.steadyMilliseconds - $0 } ?? 0
+    let age = (backup.checkedAt ?? backup.since).map { facts.monotonicTime - $0 } ?? 0
     return .when(
         age > 2 * BackupReport.checkMilliseconds,
         "it has not checked its backups for \(String(roughMilliseconds: age))")

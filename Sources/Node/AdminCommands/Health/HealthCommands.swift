@@ -65,20 +65,20 @@ extension Node {
 
     /// Measures the last period, and publishes a report for the peers. Call once a second.
     public func sampleHealth(unixMilliseconds: Int64) {
-        let now = process.steadyMilliseconds()
+        let now = process.monotonicTime()
         let latency = statistics.applicationSum
         let totals = RecentActivity.Totals(counts: activityTotals(latency), latency: latency, waits: statistics.waits)
         let failures = statistics.loops.map { $0.takeFailures() }
         let second = health.activity.withLock { activity in
             for ofLoop in failures { activity.open.failures.merge(ofLoop) }
-            activity.closePeriod(totals, nowMilliseconds: now)
+            activity.closePeriod(totals, now: now)
             return activity.lastSecond
         }
         var facts = HealthFacts(self, unixMilliseconds: unixMilliseconds)
         facts.noteSymptoms(of: second)
         let free = Forecast.Resource.allCases.map(facts.free)
         health.forecasts.withLock { forecasts in
-            for index in forecasts.indices { forecasts[index].forecast.note(free: free[index], nowMilliseconds: now) }
+            for index in forecasts.indices { forecasts[index].forecast.note(free: free[index], now: now) }
         }
         health.publish(facts.judge())
     }

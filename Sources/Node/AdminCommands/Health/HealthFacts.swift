@@ -43,7 +43,7 @@ struct HealthFacts {
         changes = node.health.symptoms.withLock { $0.compactMapValues(\.change) }
         keyspaces = KeyspaceReport.all(on: node).filter(\.keyspace.isOpen)
         placement = node.cluster.holdings.isSpread && !node.isLoading ? PlacementReport(node) : nil
-        peerReports = node.health.peerReports(nowMilliseconds: node.process.steadyMilliseconds())
+        peerReports = node.health.peerReports(now: node.process.monotonicTime())
         // A peer that is changing its replica id is listed under both ids. Keep one entry, preferably one with a link.
         let present = cluster.peers.filter { $0.isPresent && $0.node != node.id }
         peers = Dictionary(present.map { ($0.node, $0) }) { $0.hasAnyLink ? $0 : $1 }.values
@@ -69,7 +69,7 @@ struct HealthFacts {
     }
 
     var backup: BackupReport { node.cluster.records.backup.withLock { $0 } }
-    var steadyMilliseconds: Int64 { node.process.steadyMilliseconds() }
+    var monotonicTime: MonotonicTime { node.process.monotonicTime() }
 
     var recentText: String { "in \(max((recent.milliseconds + 500) / 1000, 1)) s" }
 
@@ -93,7 +93,7 @@ struct HealthFacts {
         figures["protected"] = node.refusesRemoteClients ? 1 : 0
         figures["lag-ms"] = peers.compactMap(\.lagMilliseconds).max()
         figures["disk-free-mb"] = disk.diskSpace.map { Int64($0.freeBytes >> 20) }
-        figures[BackupReport.ageFigure] = backup.shipped.map { (steadyMilliseconds - $0.monotonicMilliseconds) / 1000 }
+        figures[BackupReport.ageFigure] = backup.shipped.map { (monotonicTime - $0.monotonicTime) / 1000 }
         figures["partitions"] = placement?.own.holding.map { Int64($0.held.count) }
         return figures.merging(node.quarantine.figures) { own, _ in own }
     }
@@ -104,12 +104,12 @@ struct HealthFacts {
         // advice for those findings would do harm.
         let rules = FindingRule.all.filter { !cluster.isExcluded || $0.code == .writesRefused }
         let observed = rules.flatMap { $0.findings(self) }
-        let now = node.process.steadyMilliseconds()
+        let now = node.process.monotonicTime()
         var health = NodeHealth(name: name)
         health.region = settings.text(.region)
         health.unixMilliseconds = unixMilliseconds
         health.findings = node.health.history.withLock {
-            $0.update(observed, nowMilliseconds: now, unixMilliseconds: unixMilliseconds)
+            $0.update(observed, now: now, unixMilliseconds: unixMilliseconds)
         }
         health.settings = comparedSettings
         health.figures = figures

@@ -315,7 +315,7 @@ extension HealthFacts {
     }
 
     fileprivate func flappingLink(with peer: ClusterReport.Peer) -> Observation? {
-        let ages = node.health.linkLosses(with: peer.replica).map { steadyMilliseconds - $0 }
+        let ages = node.health.linkLosses(with: peer.replica).map { monotonicTime - $0 }
         guard case let count = ages.count(where: { $0 < 60_000 }), count >= 3, ages[ages.count - 1] < 15_000 else {
             return nil
         }

@@ -50,10 +50,10 @@ extension HealthFacts {
             )
         }
         readings += waitReadings(of: second) + [(.errors, errorReading(of: second))]
-        let now = steadyMilliseconds
+        let now = monotonicTime
         changes = node.health.symptoms.withLock { [readings] symptoms in
             for (measure, reading) in readings {
-                symptoms[measure, default: Symptom(of: measure)].note(reading, nowMilliseconds: now)
+                symptoms[measure, default: Symptom(of: measure)].note(reading, now: now)
             }
             // Forget the links of former members.
             if symptoms.count > readings.count {
@@ -123,7 +123,7 @@ private func laggingLinks(_ facts: HealthFacts) -> [Observation] {
         return Observation(
             evidence: "it is \(durationText(milliseconds: change.value)) behind \(peer.name)"
                 + change.comparison(others: "behind its other peers", durationText),
-            subject: peer.name, ageMilliseconds: facts.steadyMilliseconds - change.sinceMilliseconds)
+            subject: peer.name, ageMilliseconds: facts.monotonicTime - change.since)
     }
 }
 
@@ -161,7 +161,7 @@ private func waitingClients(_ facts: HealthFacts) -> [Observation] {
             "\(requests) \(durationText(milliseconds: change.value)) for \($0)"
                 + change.comparison(others: "on the other nodes", durationText)
         }
-        seen.ageMilliseconds = facts.steadyMilliseconds - change.sinceMilliseconds
+        seen.ageMilliseconds = facts.monotonicTime - change.since
         found.append(seen)
     }
     return found

@@ -35,7 +35,7 @@ let trendRules: [FindingRule] = [
             + "new jobs arrive.",
         nextStep: "start its workers, or delete the queue; see all queues: a2 console :queues"
     ) { facts in
-        facts.node.health.queues.stopped(nowMilliseconds: facts.steadyMilliseconds).prefix(3).map { queue in
+        facts.node.health.queues.stopped(now: facts.monotonicTime).prefix(3).map { queue in
             let evidence =
                 queue.isStream
                 ? "no consumer of a group reads, and \(queue.depth) entries wait in the stream"

@@ -176,7 +176,7 @@ private struct Metrics {
         let peers = report.cluster.peers.filter(\.isPresent).map { (Self.labels([("peer", "\($0.node)")]), $0) }
         // For a peer that has never been heard from, count from startup.
         let uptime = report.nowMilliseconds - report.node.identity.startMilliseconds
-        let now = report.node.process.steadyMilliseconds()
+        let now = report.node.process.monotonicTime()
         func seconds(_ milliseconds: Int64?) -> Double { Double(milliseconds ?? uptime) / 1000 }
         add(
             "a2_peer_up", "1 if the links to and from the peer are both up.",

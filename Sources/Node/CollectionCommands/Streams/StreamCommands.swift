@@ -162,7 +162,7 @@ private func add(_ call: inout Invocation) throws(CommandError) {
     if mayTrim { _ = options.apply(to: stream, call.node) }
     if id.milliseconds / 1000 != tip.id.milliseconds / 1000 || !isGenerated && tip.ownNumber.isMultiple(of: 64) {
         call.node.health.queues.watch(
-            stream, in: call.partitions, nowMilliseconds: call.node.process.steadyMilliseconds())
+            stream, in: call.partitions, now: call.node.process.monotonicTime())
     }
     call.reply.id(id)
 }

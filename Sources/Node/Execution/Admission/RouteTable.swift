@@ -25,8 +25,8 @@ public final class RouteTable {
     private struct Handover {
         enum Stage {
             case draining
-            case askingVersions(untilMilliseconds: Int64)
-            case catchingUp(untilMilliseconds: Int64)
+            case askingVersions(until: MonotonicTime)
+            case catchingUp(until: MonotonicTime)
         }
 
         let id: UInt64
@@ -34,7 +34,7 @@ public final class RouteTable {
         let to: UInt8
         var partitions: PartitionSet
         /// When the handover began to hold requests back.
-        let startMilliseconds: Int64
+        let start: MonotonicTime
         var stage = Stage.draining
         var isTrial = false
     }
@@ -64,7 +64,7 @@ public final class RouteTable {
     public var silentLinks: [LinkEnd] = []
     /// For each partition, the id of the home in use. While a partition has no holder in reach, its last home.
     private var homes: [UInt8] = []
-    private var changedMilliseconds: [Int64] = []
+    private var changedAt: [MonotonicTime] = []
     /// The partitions whose home has been the same for long enough to send clients there.
     private var steady = PartitionSet()
     /// This loop's link to each node, indexed by node id.
@@ -105,7 +105,7 @@ public final class RouteTable {
 
     // MARK: Changes
 
-    public func update(_ view: RoutingView, now: Int64) {
+    public func update(_ view: RoutingView, now: MonotonicTime) {
         guard view != self.view else { return reconcile(now: now) }
         if view.own != self.view.own {
             isActive = false
@@ -119,17 +119,17 @@ public final class RouteTable {
             isActive = true
             homes = (0..<Slots.partitionCount).map { former.contains($0) && served.contains($0) ? view.own : 0 }
             wanted = homes
-            changedMilliseconds = homes.map { _ in now }
+            changedAt = homes.map { _ in now }
         }
         chooseHomes(now: now)
     }
 
-    public func linkOpened(_ link: LinkEnd, now: Int64) {
+    public func linkOpened(_ link: LinkEnd, now: MonotonicTime) {
         links[Int(link.node)] = link
         chooseHomes(now: now)
     }
 
-    public func linkClosed(_ link: LinkEnd, now: Int64) {
+    public func linkClosed(_ link: LinkEnd, now: MonotonicTime) {
         guard isOpen(link) else { return }
         links[Int(link.node)] = nil
         stopping.remove(link.node)
@@ -137,22 +137,22 @@ public final class RouteTable {
         chooseHomes(now: now)
     }
 
-    public func noteStopping(_ node: UInt8, now: Int64) {
+    public func noteStopping(_ node: UInt8, now: MonotonicTime) {
         if stopping.insert(node).inserted { chooseHomes(now: now) }
     }
 
-    private func chooseHomes(now: Int64) {
+    private func chooseHomes(now: MonotonicTime) {
         guard isActive else { return }
         let chosen = view.homes { links[Int($0)] != nil && !stopping.contains($0) }
         for partition in chosen.indices where chosen[partition] != wanted[partition] {
-            changedMilliseconds[partition] = now
+            changedAt[partition] = now
         }
         wanted = chosen
         reconcile(now: now)
     }
 
     /// Starts the handovers that are due, and derives the sets of partitions.
-    private func reconcile(now: Int64) {
+    private func reconcile(now: MonotonicTime) {
         guard isActive else { return }
         narrowHandovers()
         // A former home that is lost cannot be asked. If the next one is lost, the handover starts over.
@@ -167,7 +167,7 @@ public final class RouteTable {
         let distant = Set(view.holders.lazy.filter { $0.distance > 0 }.map(\.node))
         for partition in wanted.indices where !moving.contains(partition) {
             let home = wanted[partition]
-            let age = now - changedMilliseconds[partition]
+            let age = now - changedAt[partition]
             if home == 0 {
                 if age >= Self.patienceMilliseconds { down.insert(partition) }
                 continue
@@ -205,7 +205,7 @@ public final class RouteTable {
 
     private func isLinked(_ node: UInt8) -> Bool { link(to: node) != nil }
 
-    private func beginHandover(of partition: Int, now: Int64) {
+    private func beginHandover(of partition: Int, now: MonotonicTime) {
         let from = homes[partition]
         let to = wanted[partition]
         guard isLinked(from), !faults.contains(.skipsHandover) else { return install(to, for: PartitionSet(partition)) }
@@ -217,7 +217,7 @@ public final class RouteTable {
         if let joinable { return handovers[joinable].partitions.insert(partition) }
         lastHandover += 1
         handovers.append(
-            Handover(id: lastHandover, from: from, to: to, partitions: PartitionSet(partition), startMilliseconds: now))
+            Handover(id: lastHandover, from: from, to: to, partitions: PartitionSet(partition), start: now))
     }
 
     private func install(_ home: UInt8, for partitions: PartitionSet) {
@@ -230,7 +230,7 @@ public final class RouteTable {
 
     /// Asks the former home of each drained handover for its versions, and times out the handovers that are overdue.
     /// `isInUse` says whether a request for one of these partitions is still under way on the link.
-    public func advanceHandovers(now: Int64, isInUse: (LinkEnd, PartitionSet) -> Bool) {
+    public func advanceHandovers(now: MonotonicTime, isInUse: (LinkEnd, PartitionSet) -> Bool) {
         for handover in handovers {
             switch handover.stage {
             case .draining:
@@ -241,7 +241,7 @@ public final class RouteTable {
                         || view[handover.from]?.isFailing != false,
                     let index = handovers.firstIndex(where: { $0.id == handover.id })
                 else { continue }
-                handovers[index].stage = .askingVersions(untilMilliseconds: now + Self.stageMillisecondsMax)
+                handovers[index].stage = .askingVersions(until: now + Self.stageMillisecondsMax)
                 messages.append((link, handover.id, .askVersions(handovers[index].partitions)))
                 if view[handover.from]?.isResponsive == false { silentLinks.append(link) }
             case .askingVersions(let until), .catchingUp(let until):
@@ -250,7 +250,7 @@ public final class RouteTable {
         }
     }
 
-    public func receive(_ versions: [Int: VersionVector], ofHandover id: UInt64, now: Int64) {
+    public func receive(_ versions: [Int: VersionVector], ofHandover id: UInt64, now: MonotonicTime) {
         guard let index = handovers.firstIndex(where: { $0.id == id }), case .askingVersions = handovers[index].stage,
             let link = link(to: handovers[index].to)
         else { return }
@@ -259,11 +259,11 @@ public final class RouteTable {
         if keepable(in: handovers[index]).array.contains(where: { versions[$0] == nil }) {
             return timeOutHandover(id, now: now)
         }
-        handovers[index].stage = .catchingUp(untilMilliseconds: now + Self.stageMillisecondsMax)
+        handovers[index].stage = .catchingUp(until: now + Self.stageMillisecondsMax)
         messages.append((link, id, .awaitVersions(versions)))
     }
 
-    public func finishHandover(_ id: UInt64, now: Int64) {
+    public func finishHandover(_ id: UInt64, now: MonotonicTime) {
         guard let index = handovers.firstIndex(where: { $0.id == id }) else { return }
         let handover = handovers.remove(at: index)
         // A trial changes no home: clients have written during it, so `reconcile` starts a real handover.
@@ -273,26 +273,26 @@ public final class RouteTable {
 
     /// Handles a handover whose next home has not caught up in time. The partitions that the former home cannot keep
     /// wait a little longer while that node is still sending their writes, and then go to the next home anyway.
-    public func timeOutHandover(_ id: UInt64, now: Int64) {
+    public func timeOutHandover(_ id: UInt64, now: MonotonicTime) {
         guard let index = handovers.firstIndex(where: { $0.id == id }) else { return }
         let handover = handovers[index]
         let kept = keepable(in: handover)
         let given = handover.partitions.subtracting(kept)
         let isPatient =
-            now < handover.startMilliseconds + Self.repeatMillisecondsMax && view[handover.from]?.isFailing == false
+            now < handover.start + Self.repeatMillisecondsMax && view[handover.from]?.isFailing == false
         // A home that is stopping sends its last writes before it exits, and the end of its link bounds this wait.
         if isPatient || stopping.contains(handover.from), !faults.contains(.acceptsLaggingHome) {
             lastHandover += 1
             handovers.append(
                 Handover(
                     id: lastHandover, from: handover.from, to: handover.to, partitions: given,
-                    startMilliseconds: handover.startMilliseconds))
+                    start: handover.start))
         } else {
             install(handover.to, for: given)
         }
         lastHandover += 1
         handovers[index] = Handover(
-            id: lastHandover, from: handover.from, to: handover.to, partitions: kept, startMilliseconds: now,
+            id: lastHandover, from: handover.from, to: handover.to, partitions: kept, start: now,
             isTrial: true)
         reconcile(now: now)
     }

@@ -62,7 +62,7 @@ public struct RoutingView: Equatable {
     }
 
     /// `now` is in monotonic milliseconds.
-    public init(_ node: Node, region: String, now: Int64) {
+    public init(_ node: Node, region: String, now: MonotonicTime) {
         let holdings = node.cluster.holdings.view
         let report = node.cluster.withLock { $0 }
         let peers = report.peers.filter(\.isPresent)
@@ -74,7 +74,7 @@ public struct RoutingView: Equatable {
         var holders = [Holder(node: node.id, holdings.own)]
         // After the process was paused, a loop may run before the peer thread has noticed the pause, so check the
         // report's expiry too.
-        holders[0].isBehind = report.freshness != .current || now >= report.expiryMilliseconds
+        holders[0].isBehind = report.freshness != .current || now >= report.expiry
         holders[0].isStalled = report.stall != nil
         for peer in peers {
             let id = peer.node

@@ -74,7 +74,7 @@ extension Executor {
         }
         node.memory.reportArena(partitions[index])
         if case let count = exchange(&partitions[index].pointee.claims.uncheckedCount, with: 0), count > 0 {
-            node.health.conflicts.noteUnchecked(count, now: node.process.steadyMilliseconds())
+            node.health.conflicts.noteUnchecked(count, now: node.process.monotonicTime())
         }
         partitions[index].pointee.sampleDeadlines(nowMilliseconds: context.pointee.nowMilliseconds)
         let hasMore = sweeps || drops || moves || frees || indexes || compacts
@@ -84,7 +84,7 @@ extension Executor {
         }
         if !node.isLoading, node.memory.sweepsExpired.load(ordering: .relaxed) {
             node.health.queues.look(in: partitions[index], context: context) { [node] in
-                node.process.steadyMilliseconds()
+                node.process.monotonicTime()
             }
         }
         notifyListeners()

@@ -371,7 +371,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             pace: &samplePace)
         node.health.queues.sample(
             call.command, call.arguments, database: call.session.database, partitions: partitions,
-            nowMilliseconds: { [node] in node.process.steadyMilliseconds() })
+            clock: { [node] in node.process.monotonicTime() })
         if loadSampler.needsNext { samplePace.sampleNext() }
     }
 }

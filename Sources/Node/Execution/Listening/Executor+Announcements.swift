@@ -47,7 +47,7 @@ extension Executor {
                 hasFlushed = true
                 node.listeners.replicas.noteFlush()
                 if partition == Slots.partitionCount - 1 { announceFlush() }
-            case .conflict(let conflict): node.health.conflicts.add(conflict, now: node.process.steadyMilliseconds())
+            case .conflict(let conflict): node.health.conflicts.add(conflict, now: node.process.monotonicTime())
             case .event, .message: break
             }
         }

@@ -214,13 +214,13 @@ extension Executor {
 
     /// Called once a tick on one loop, so that libraries from peers and from the log appear in INFO before the first
     /// FCALL. Runs no Lua code. Returns whether there is work for `examineLibrary`.
-    public func refreshLibraries(steadyMilliseconds: Int64) -> Bool {
+    public func refreshLibraries(monotonicTime: MonotonicTime) -> Bool {
         if node.scripts.libraries.generation != node.scripts.generation, locking.tryAcquire(StoredCode.partition) {
             withStoredCode { $0.readLibraries() }
             locking.release(StoredCode.partition)
         }
         guard let memoryBytesMax = node.scripts.memoryBytesMax else { return false }
-        node.scripts.libraries.scheduleRetries(nowMilliseconds: steadyMilliseconds, memoryBytesMax: memoryBytesMax)
+        node.scripts.libraries.scheduleRetries(now: monotonicTime, memoryBytesMax: memoryBytesMax)
         return node.scripts.libraries.hasDue
     }
 

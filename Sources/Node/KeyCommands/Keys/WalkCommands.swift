@@ -351,7 +351,7 @@ private final class FlushWalk: Walk {
 
     override func finish(_ call: inout Invocation) {
         if hasRemovedAny, !call.replaysPrimary {
-            let now = call.node.process.steadyMilliseconds()
+            let now = call.node.process.monotonicTime()
             let undone = call.node.cluster.records.current.fields[ClusterRecords.undoneField]
             call.node.health.lastFlush.withLock { $0 = (now, undone) }
         }

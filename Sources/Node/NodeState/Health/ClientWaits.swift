@@ -3,6 +3,8 @@
 /// A wait begins in the turn in which a loop reads the request, and ends when the reply is offered to the socket. If
 /// the loop has woken up late for that turn, the wait begins when it was due. A wait that the client has asked for, as with
 /// BLPOP or WAIT, does not count.
+import A2Base
+
 public enum WaitCause: Int, CaseIterable, Sendable {
     /// CLIENT PAUSE.
     case pause
@@ -72,16 +74,16 @@ public struct StuckReader: Sendable {
     public let address: String
     public let unsentBytes: Int
     /// When the socket stopped taking output, by the steady clock.
-    public let sinceMilliseconds: Int64
+    public let since: MonotonicTime
 
-    public init(id: UInt64, address: String, unsentBytes: Int, sinceMilliseconds: Int64) {
+    public init(id: UInt64, address: String, unsentBytes: Int, since: MonotonicTime) {
         self.id = id
         self.address = address
         self.unsentBytes = unsentBytes
-        self.sinceMilliseconds = sinceMilliseconds
+        self.since = since
     }
 
     public func older(_ other: StuckReader?) -> StuckReader {
-        if let other, other.sinceMilliseconds < sinceMilliseconds { other } else { self }
+        if let other, other.since < since { other } else { self }
     }
 }

@@ -15,9 +15,9 @@ public final class ConflictLog: Sendable {
         public fileprivate(set) var samples: [Conflict] = []
         fileprivate var recent = HourlyCount()
 
-        public func countOfLastHour(now: Int64) -> Int { recent.sum(now: now) }
+        public func countOfLastHour(now: MonotonicTime) -> Int { recent.sum(now: now) }
 
-        fileprivate mutating func add(_ conflict: Conflict, now: Int64) {
+        fileprivate mutating func add(_ conflict: Conflict, now: MonotonicTime) {
             count += 1
             if samples.count == 4 { samples.removeFirst() }
             samples.append(conflict)
@@ -28,10 +28,14 @@ public final class ConflictLog: Sendable {
     fileprivate struct HourlyCount: Sendable {
         private var minutes: [(minute: Int64, count: Int)] = []
 
-        func sum(now: Int64) -> Int { minutes.reduce(0) { $0 + ($1.minute > now / 60_000 - 60 ? $1.count : 0) } }
+        private func minute(of time: MonotonicTime) -> Int64 { time.milliseconds / 60_000 }
 
-        mutating func add(_ count: Int, now: Int64) {
-            if minutes.last?.minute != now / 60_000 { minutes = minutes.suffix(59) + [(now / 60_000, 0)] }
+        func sum(now: MonotonicTime) -> Int {
+            minutes.reduce(0) { $0 + ($1.minute > minute(of: now) - 60 ? $1.count : 0) }
+        }
+
+        mutating func add(_ count: Int, now: MonotonicTime) {
+            if minutes.last?.minute != minute(of: now) { minutes = minutes.suffix(59) + [(minute(of: now), 0)] }
             minutes[minutes.count - 1].count += count
         }
 
@@ -58,9 +62,9 @@ public final class ConflictLog: Sendable {
     /// See `ClaimJournal.uncheckedCount`.
     public var uncheckedCount: Int { unchecked.withLock { $0.total } }
 
-    public func uncheckedCountOfLastHour(now: Int64) -> Int { unchecked.withLock { $0.recent.sum(now: now) } }
+    public func uncheckedCountOfLastHour(now: MonotonicTime) -> Int { unchecked.withLock { $0.recent.sum(now: now) } }
 
-    public func noteUnchecked(_ count: Int, now: Int64) {
+    public func noteUnchecked(_ count: Int, now: MonotonicTime) {
         unchecked.withLock {
             $0.total += count
             $0.recent.add(count, now: now)
@@ -74,7 +78,7 @@ public final class ConflictLog: Sendable {
         unchecked.withLock { $0.recent = HourlyCount() }
     }
 
-    public func add(_ conflict: Conflict, now: Int64) {
+    public func add(_ conflict: Conflict, now: MonotonicTime) {
         func key(_ prefix: [UInt8]) -> RowKey {
             RowKey(prefix: WaitedKey(database: conflict.database, name: prefix), kind: conflict.kind)
         }

@@ -1,4 +1,5 @@
 /// Remembers since when each condition has held, so that findings neither flicker nor lose their age.
+import A2Base
 import A2Health
 
 public struct FindingHistory: Sendable {
@@ -14,20 +15,22 @@ public struct FindingHistory: Sendable {
     private struct Entry {
         var finding: Finding
         let timing: Timing
-        let firstMilliseconds: Int64
-        let lastMilliseconds: Int64
+        let firstSeen: MonotonicTime
+        let lastSeen: MonotonicTime
     }
 
     private var entries: [Entry] = []
-    /// The wall clock by which the entries are dated, minus the monotonic clock.
-    private var clockOffsetMilliseconds: Int64 = 0
+    /// The wall clock by which the entries are dated.
+    private var clock = ClockLead.zero
 
-    /// Takes the conditions that hold now, and returns the findings. `nowMilliseconds` is monotonic.
+    /// Takes the conditions that hold now, and returns the findings.
     public mutating func update(
-        _ observed: [(Finding, Timing)], nowMilliseconds now: Int64, unixMilliseconds: Int64
+        _ observed: [(Finding, Timing)], now: MonotonicTime, unixMilliseconds: Int64
     ) -> [Finding] {
-        if case let step = unixMilliseconds - now - clockOffsetMilliseconds, abs(step) >= Finding.skewMillisecondsMin {
-            clockOffsetMilliseconds += step
+        if case let step = ClockLead(showing: UnixTime(milliseconds: unixMilliseconds), at: now) - clock,
+            abs(step) >= Finding.skewMillisecondsMin
+        {
+            clock += step
             for index in entries.indices { entries[index].finding.shiftStart(byMilliseconds: step) }
         }
         var former = entries
@@ -35,16 +38,16 @@ public struct FindingHistory: Sendable {
             let index = former.firstIndex { $0.finding.code == finding.code && $0.finding.subject == finding.subject }
             let known = index.map { former.remove(at: $0) }
             var entry = Entry(
-                finding: finding, timing: timing, firstMilliseconds: known?.firstMilliseconds ?? now,
-                lastMilliseconds: now)
+                finding: finding, timing: timing, firstSeen: known?.firstSeen ?? now,
+                lastSeen: now)
             if let known { entry.finding.sinceUnixMilliseconds = known.finding.sinceUnixMilliseconds }
             return entry
         }
         entries += former.filter {
-            if case .lingering(let seconds) = $0.timing { now - $0.lastMilliseconds < seconds * 1000 } else { false }
+            if case .lingering(let seconds) = $0.timing { now - $0.lastSeen < seconds * 1000 } else { false }
         }
         let due = entries.filter {
-            if case .after(let seconds) = $0.timing { now - $0.firstMilliseconds >= seconds * 1000 } else { true }
+            if case .after(let seconds) = $0.timing { now - $0.firstSeen >= seconds * 1000 } else { true }
         }
         return due.map(\.finding)
     }

@@ -1,6 +1,7 @@
 /// Predicts when a resource runs out. A bulk load, a snapshot or a burst must not look like a trend, so the free amount
 /// has to shrink in each of several periods, and the slowest of those rates is used. Short periods find a fast leak,
 /// and long ones a slow leak.
+import A2Base
 
 public struct Forecast: Sendable {
     public enum Resource: String, CaseIterable, Sendable {
@@ -20,12 +21,12 @@ public struct Forecast: Sendable {
         /// it.
         let horizonMilliseconds: Int64
         /// The most that was free in each period, oldest first. The last one is unfinished.
-        var periods: [(startMilliseconds: Int64, peak: Int)] = []
+        var periods: [(start: MonotonicTime, peak: Int)] = []
 
         static let finishedCount = 4
 
-        mutating func note(_ free: Int, _ now: Int64) {
-            guard let open = periods.last, now - open.startMilliseconds < periodMilliseconds else {
+        mutating func note(_ free: Int, _ now: MonotonicTime) {
+            guard let open = periods.last, now - open.start < periodMilliseconds else {
                 periods = periods.suffix(Self.finishedCount) + [(now, free)]
                 return
             }
@@ -38,7 +39,7 @@ public struct Forecast: Sendable {
                 return nil
             }
             let rates = zip(finished, finished.dropFirst()).map {
-                Double($0.peak - $1.peak) / Double($1.startMilliseconds - $0.startMilliseconds)
+                Double($0.peak - $1.peak) / Double($1.start - $0.start)
             }
             guard let rate = rates.min(), rate > 0, case let left = Double(free) / rate,
                 left < Double(horizonMilliseconds)
@@ -62,7 +63,7 @@ public struct Forecast: Sendable {
     }
 
     /// Records the free amount. Nil clears the history: the resource cannot run out, or its present use shows no trend.
-    public mutating func note(free: Int?, nowMilliseconds now: Int64) {
+    public mutating func note(free: Int?, now: MonotonicTime) {
         self.free = max(free ?? 0, 0)
         for index in series.indices {
             if free == nil { series[index].periods = [] } else { series[index].note(self.free, now) }

@@ -6,7 +6,7 @@ public final class HealthMonitor: Sendable {
     public struct PeerReport: Sendable {
         public let health: NodeHealth
         /// The monotonic time until which the report counts as current.
-        fileprivate var expiryMilliseconds: Int64
+        fileprivate var expiry: MonotonicTime
         /// A lower bound of how far the peer's wall clock is ahead of this node's. The report's time in transit makes
         /// the lead look smaller than it is.
         public let clockLeadMilliseconds: Int64
@@ -23,14 +23,14 @@ public final class HealthMonitor: Sendable {
     public let conflicts = ConflictLog()
     /// When a client's FLUSHALL or FLUSHDB last removed keys here, on the monotonic clock, and the value of
     /// `ClusterRecords.undoneField` at that time.
-    public let lastFlush = Guarded<(milliseconds: Int64, undone: String?)?>(nil)
+    public let lastFlush = Guarded<(time: MonotonicTime, undone: String?)?>(nil)
     /// The note of the node's latest crash. `summary` is set only during the first minutes of the run after that crash.
     public let crash = Guarded<(note: String, summary: String?)>(("", nil))
     /// The latest frame from a peer that could not be decoded, with its monotonic time. `write` is nil if the header is
     /// bad.
-    public let undecodableFrame = Guarded<(write: Culprit?, author: Replica, milliseconds: Int64)?>(nil)
+    public let undecodableFrame = Guarded<(write: Culprit?, author: Replica, time: MonotonicTime)?>(nil)
     /// For each peer, the monotonic times at which its link has closed during the peer's present run.
-    private let losses = Guarded<[Replica: [Int64]]>([:])
+    private let losses = Guarded<[Replica: [MonotonicTime]]>([:])
     /// This node's latest health report for its peers, and the sequence number of that report.
     private let own = Guarded<(health: NodeHealth, number: Int)?>(nil)
     private let peers = Guarded<[Replica: PeerReport]>([:])
@@ -47,9 +47,9 @@ public final class HealthMonitor: Sendable {
 
     public func publish(_ health: NodeHealth) { own.withLock { $0 = (health, ($0?.number ?? 0) + 1) } }
 
-    public func receive(_ health: NodeHealth, from peer: Replica, nowMilliseconds: Int64, unixMilliseconds: Int64) {
+    public func receive(_ health: NodeHealth, from peer: Replica, now: MonotonicTime, unixMilliseconds: Int64) {
         let report = PeerReport(
-            health: health, expiryMilliseconds: nowMilliseconds + Self.reportAgeMillisecondsMax,
+            health: health, expiry: now + Self.reportAgeMillisecondsMax,
             clockLeadMilliseconds: health.unixMilliseconds - unixMilliseconds)
         let former = peers.withLock { $0.updateValue(report, forKey: peer) }
         // A restart closes the link too, so the link losses of the peer's former run are forgotten.
@@ -57,20 +57,20 @@ public final class HealthMonitor: Sendable {
         if start != former?.health.figures[Self.startFigure] { losses.withLock { $0[peer] = nil } }
     }
 
-    public func noteLinkClosed(from peer: Replica, nowMilliseconds now: Int64) {
+    public func noteLinkClosed(from peer: Replica, now: MonotonicTime) {
         let hadReport = peers.withLock { peers in
-            defer { peers[peer]?.expiryMilliseconds = .min }
-            return (peers[peer]?.expiryMilliseconds ?? .min) > .min
+            defer { peers[peer]?.expiry = .distantPast }
+            return (peers[peer]?.expiry ?? .distantPast) > .distantPast
         }
         if hadReport { losses.withLock { $0[peer] = ($0[peer] ?? []).suffix(99) + [now] } }
     }
 
-    public func linkLosses(with peer: Replica) -> [Int64] { losses.withLock { $0[peer] ?? [] } }
+    public func linkLosses(with peer: Replica) -> [MonotonicTime] { losses.withLock { $0[peer] ?? [] } }
 
     /// The peer's latest report, even if it has expired, because it may explain why the peer has fallen silent.
     public func lastReport(of peer: Replica) -> NodeHealth? { peers.withLock { $0[peer]?.health } }
 
-    public func peerReports(nowMilliseconds now: Int64) -> [Replica: PeerReport] {
-        peers.withLock { $0.filter { now < $0.value.expiryMilliseconds } }
+    public func peerReports(now: MonotonicTime) -> [Replica: PeerReport] {
+        peers.withLock { $0.filter { now < $0.value.expiry } }
     }
 }

@@ -33,8 +33,8 @@ struct JobBacklog {
     let group: [UInt8]?
     private(set) var depth = 0
     /// When a job was last taken, or none waited.
-    private(set) var takenMilliseconds: Int64
-    private(set) var grownMilliseconds = Int64.min
+    private(set) var takenAt: MonotonicTime
+    private(set) var grownAt = MonotonicTime.distantPast
     private var mark = Mark.empty
     private var isNew = true
     /// The last two pauses after which the workers have returned. Workers that run in batches pause regularly.
@@ -42,23 +42,22 @@ struct JobBacklog {
 
     private static let idleMillisecondsMin: Int64 = 10_000
 
-    init(group: [UInt8]?, nowMilliseconds now: Int64) {
+    init(group: [UInt8]?, now: MonotonicTime) {
         self.group = group
-        takenMilliseconds = now
+        takenAt = now
     }
 
-    mutating func note(_ group: GroupHandle, nowMilliseconds now: Int64) {
+    mutating func note(_ group: GroupHandle, now: MonotonicTime) {
         let last = group.progress.lastDelivered(group.start)
         let isTaken = if case .delivered(last) = mark { false } else { true }
         mark = .delivered(last)
-        note(depth: group.lag, isTaken: isTaken, nowMilliseconds: now)
+        note(depth: group.lag, isTaken: isTaken, now: now)
     }
 
-    mutating func note(_ jobs: CollectionHandle?, hasWorker: Bool, unixMilliseconds: Int64, nowMilliseconds now: Int64)
-    {
+    mutating func note(_ jobs: CollectionHandle?, hasWorker: Bool, unixMilliseconds: Int64, now: MonotonicTime) {
         let former = exchange(&mark, with: .empty)
         guard let jobs, case let count = jobs.count, count > 0, jobs.type == .list || jobs.type == .sortedSet else {
-            return note(depth: 0, isTaken: true, nowMilliseconds: now)
+            return note(depth: 0, isTaken: true, now: now)
         }
         var isTaken = hasWorker
         if jobs.type == .list {
@@ -68,7 +67,7 @@ struct JobBacklog {
                 isTaken = true
             }
             mark = .ends(head, tail)
-            return note(depth: count, isTaken: isTaken, nowMilliseconds: now)
+            return note(depth: count, isTaken: isTaken, now: now)
         }
         let first = Member(jobs.element(at: 0))
         let last = Member(jobs.element(at: count - 1))
@@ -81,27 +80,27 @@ struct JobBacklog {
         // A scheduled job waits only once it is due.
         let due = Double(unixMilliseconds) / (first.score < 1e11 ? 1000 : 1)
         let waiting = QueueName.time(of: first.score) == nil ? count : jobs.count(below: due, includingEqual: true)
-        note(depth: waiting, isTaken: isTaken, nowMilliseconds: now)
+        note(depth: waiting, isTaken: isTaken, now: now)
     }
 
-    private mutating func note(depth present: Int, isTaken: Bool, nowMilliseconds now: Int64) {
+    private mutating func note(depth present: Int, isTaken: Bool, now: MonotonicTime) {
         if isTaken || present < depth || depth == 0 || isNew {
-            if depth > 0, now - takenMilliseconds >= Self.idleMillisecondsMin {
-                pausesMilliseconds = pausesMilliseconds.suffix(1) + [now - takenMilliseconds]
+            if depth > 0, now - takenAt >= Self.idleMillisecondsMin {
+                pausesMilliseconds = pausesMilliseconds.suffix(1) + [now - takenAt]
             }
-            takenMilliseconds = now
-            grownMilliseconds = .min
+            takenAt = now
+            grownAt = .distantPast
         }
-        if present > depth, !isNew, !isTaken || depth == 0 { grownMilliseconds = now }
+        if present > depth, !isNew, !isTaken || depth == 0 { grownAt = now }
         depth = present
         isNew = false
     }
 
     /// A list that keeps its length may be a pool, so it counts only if it is long and is named like a queue.
-    func isStopped(key: [UInt8], nowMilliseconds now: Int64) -> Bool {
+    func isStopped(key: [UInt8], now: MonotonicTime) -> Bool {
         let usualPause = pausesMilliseconds.count == 2 ? pausesMilliseconds.min() ?? 0 : 0
-        guard now - takenMilliseconds >= max(Self.idleMillisecondsMin, 2 * usualPause) else { return false }
-        if grownMilliseconds > .min { return depth >= (group == nil ? 5 : 2) }
+        guard now - takenAt >= max(Self.idleMillisecondsMin, 2 * usualPause) else { return false }
+        if grownAt > .distantPast { return depth >= (group == nil ? 5 : 2) }
         return depth >= 100 && (group != nil || QueueName(key).isLikely)
     }
 }

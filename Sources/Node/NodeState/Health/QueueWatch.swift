@@ -26,8 +26,8 @@ public final class QueueWatch: Sendable {
         let database: Int
         let key: [UInt8]
         var namedCount = 0
-        var namedMilliseconds: Int64
-        var lookedMilliseconds: Int64
+        var namedAt: MonotonicTime
+        var lookedAt: MonotonicTime
         /// A worker has asked for a job since the last look.
         var hasWorker = false
         /// A list or a sorted set has one, and a stream one for each group.
@@ -52,7 +52,7 @@ public final class QueueWatch: Sendable {
     /// Takes a sampled command, and watches its keys if it treats them as queues.
     public func sample(
         _ command: CommandSpec.Reference, _ arguments: Arguments, database: Int, partitions: PartitionArray,
-        nowMilliseconds: () -> Int64
+        clock: () -> MonotonicTime
     ) {
         guard command.pointee.flags.contains(.write), case let group = ByteView(command.pointee.group),
             group == ByteView("list" as StaticString) || group == ByteView("sorted-set" as StaticString)
@@ -72,23 +72,23 @@ public final class QueueWatch: Sendable {
             guard isWorker || QueueName(key.raw).isCertain else { return }
             watch(
                 key, database: database, in: partitions[partitions.index(of: key)], byWorker: isWorker,
-                nowMilliseconds: nowMilliseconds())
+                now: clock())
         }
     }
 
     /// Call about once a second for a stream that grows.
     @inline(never)
-    public func watch(_ stream: StreamHandle, in partitions: PartitionArray, nowMilliseconds now: Int64) {
+    public func watch(_ stream: StreamHandle, in partitions: PartitionArray, now: MonotonicTime) {
         let key = stream.cells.key
         guard key.name.count <= Self.keyBytesMax, !stream.groups.isEmpty else { return }
         watch(
             key.name, database: key.database, in: partitions[partitions.index(of: key.name)], byWorker: false,
-            nowMilliseconds: now)
+            now: now)
     }
 
     private func watch(
         _ key: ByteView, database: Int, in partition: UnsafeMutablePointer<Partition>, byWorker: Bool,
-        nowMilliseconds now: Int64
+        now: MonotonicTime
     ) {
         let owner = UInt(bitPattern: partition)
         let bit = Self.bit(of: partition)
@@ -103,13 +103,13 @@ public final class QueueWatch: Sendable {
                 index = queues.count
                 queues.append(
                     Queue(
-                        owner: owner, ownerBit: bit, database: database, key: key.array, namedMilliseconds: now,
-                        lookedMilliseconds: now - Self.lookMilliseconds))
+                        owner: owner, ownerBit: bit, database: database, key: key.array, namedAt: now,
+                        lookedAt: now - Self.lookMilliseconds))
                 ownerBits.bitwiseOr(bit, ordering: .relaxed)
             }
             guard let index else { return }
             queues[index].namedCount += 1
-            queues[index].namedMilliseconds = now
+            queues[index].namedAt = now
             if byWorker { queues[index].hasWorker = true }
         }
     }
@@ -118,23 +118,23 @@ public final class QueueWatch: Sendable {
     /// allowed to sweep it, because a look can find that a key has expired.
     public func look(
         in partition: UnsafeMutablePointer<Partition>, context: UnsafeMutablePointer<ExecutionContext>,
-        nowMilliseconds: () -> Int64
+        clock: () -> MonotonicTime
     ) {
         guard ownerBits.load(ordering: .relaxed) & Self.bit(of: partition) != 0 else { return }
         let owner = UInt(bitPattern: partition)
-        let now = nowMilliseconds()
+        let now = clock()
         queues.withLock { queues in
             for index in queues.indices
-            where queues[index].owner == owner && now - queues[index].lookedMilliseconds >= Self.lookMilliseconds {
+            where queues[index].owner == owner && now - queues[index].lookedAt >= Self.lookMilliseconds {
                 let queue = queues[index]
-                queues[index].lookedMilliseconds = now
+                queues[index].lookedAt = now
                 queues[index].hasWorker = false
                 queues[index].backlogs = queue.key.withView { name in
                     let key = KeyHandle(
                         partition: partition, context: context, database: queue.database,
                         hash: partition.pointee.hash(of: name), name: name)
                     return Self.backlogs(
-                        of: queue, at: key, unixMilliseconds: context.pointee.nowMilliseconds, nowMilliseconds: now)
+                        of: queue, at: key, unixMilliseconds: context.pointee.nowMilliseconds, now: now)
                 }
                 partition.pointee.closeEmptyDraft()
             }
@@ -142,42 +142,42 @@ public final class QueueWatch: Sendable {
     }
 
     private static func backlogs(
-        of queue: Queue, at key: KeyHandle, unixMilliseconds: Int64, nowMilliseconds now: Int64
+        of queue: Queue, at key: KeyHandle, unixMilliseconds: Int64, now: MonotonicTime
     ) -> [JobBacklog] {
         // A value in the tier has not changed, and must stay there.
         if key.isCold { return queue.backlogs }
         func backlog(of group: [UInt8]?) -> JobBacklog {
-            queue.backlogs.first { $0.group == group } ?? JobBacklog(group: group, nowMilliseconds: now)
+            queue.backlogs.first { $0.group == group } ?? JobBacklog(group: group, now: now)
         }
         let jobs = key.peekCollection()
         if let jobs, jobs.type == .stream {
             return StreamHandle(jobs).groups.prefix(groupsMax).filter { $0.consumerCount > 0 }.map { group in
                 var backlog = backlog(of: Array(group.name.prefix(keyBytesMax)))
-                backlog.note(group, nowMilliseconds: now)
+                backlog.note(group, now: now)
                 return backlog
             }
         }
         var backlog = backlog(of: nil)
-        backlog.note(jobs, hasWorker: queue.hasWorker, unixMilliseconds: unixMilliseconds, nowMilliseconds: now)
+        backlog.note(jobs, hasWorker: queue.hasWorker, unixMilliseconds: unixMilliseconds, now: now)
         return [backlog]
     }
 
     /// The queues whose workers have stopped, the deepest first. Also forgets the keys that are no longer used as queues.
-    public func stopped(nowMilliseconds now: Int64) -> [StoppedQueue] {
+    public func stopped(now: MonotonicTime) -> [StoppedQueue] {
         let found = queues.withLock { queues in
             queues.removeAll { queue in
-                let usedMilliseconds = queue.backlogs.reduce(queue.namedMilliseconds) { max($0, $1.grownMilliseconds) }
-                return now - queue.lookedMilliseconds > Self.unseenMillisecondsMax
-                    || now - usedMilliseconds > (queue.namedCount > 1 ? 86_400_000 : 600_000)
+                let usedAt = queue.backlogs.reduce(queue.namedAt) { max($0, $1.grownAt) }
+                return now - queue.lookedAt > Self.unseenMillisecondsMax
+                    || now - usedAt > (queue.namedCount > 1 ? 86_400_000 : 600_000)
             }
             ownerBits.store(queues.reduce(0) { $0 | $1.ownerBit }, ordering: .relaxed)
             return queues.flatMap { queue in
-                queue.backlogs.filter { $0.isStopped(key: queue.key, nowMilliseconds: queue.lookedMilliseconds) }.map {
+                queue.backlogs.filter { $0.isStopped(key: queue.key, now: queue.lookedAt) }.map {
                     backlog in
                     StoppedQueue(
                         database: queue.database, key: queue.key, isStream: backlog.group != nil, depth: backlog.depth,
-                        idleMilliseconds: now - backlog.takenMilliseconds,
-                        isGrowing: backlog.grownMilliseconds > now - 60_000)
+                        idleMilliseconds: now - backlog.takenAt,
+                        isGrowing: backlog.grownAt > now - 60_000)
                 }
             }
         }

@@ -125,7 +125,7 @@ public struct RecentActivity: Sendable {
     private var closedCount = 0
     /// Oldest first.
     private var closed: [Period] = []
-    private var start: (milliseconds: Int64, totals: Totals)?
+    private var start: (time: MonotonicTime, totals: Totals)?
 
     private static let periodsMax = 10
     private static let lateMillisecondsMin: Int64 = 200
@@ -161,9 +161,9 @@ public struct RecentActivity: Sendable {
     }
 
     /// Call once a second.
-    public mutating func closePeriod(_ totals: Totals, nowMilliseconds now: Int64) {
+    public mutating func closePeriod(_ totals: Totals, now: MonotonicTime) {
         guard let start = exchange(&start, with: (now, totals)) else { return }
-        open.milliseconds = now - start.milliseconds
+        open.milliseconds = now - start.time
         open.counts = totals.counts.merging(start.totals.counts, uniquingKeysWith: growth)
         open.latency = totals.latency.growth(since: start.totals.latency)
         for (cause, row) in totals.waits where row.calls != start.totals.waits[cause]?.calls {

@@ -61,7 +61,7 @@ public struct Symptom: Sendable {
         /// Nil if there is nothing to compare with, or the value is bad only because it has reached the ceiling.
         public let reference: Reference?
         /// Monotonic.
-        public let sinceMilliseconds: Int64
+        public let since: MonotonicTime
     }
 
     private enum Verdict {
@@ -90,8 +90,8 @@ public struct Symptom: Sendable {
 
     public init(of measure: Measure) { self.measure = measure }
 
-    public mutating func note(_ reading: Reading, nowMilliseconds now: Int64) {
-        if let change, now - change.sinceMilliseconds >= Self.acceptanceMilliseconds, change.reference != nil {
+    public mutating func note(_ reading: Reading, now: MonotonicTime) {
+        if let change, now - change.since >= Self.acceptanceMilliseconds, change.reference != nil {
             levels = [change.value]
             normal = change.value
         }
@@ -117,7 +117,7 @@ public struct Symptom: Sendable {
         }
         change = Change(
             value: value, reference: value >= sharp ? reference : nil,
-            sinceMilliseconds: change?.sinceMilliseconds ?? now - Int64(bad.count) * 1000)
+            since: change?.since ?? now - Int64(bad.count) * 1000)
     }
 
     private mutating func learn(_ value: Double) {

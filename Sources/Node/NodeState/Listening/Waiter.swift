@@ -36,7 +36,7 @@ public final class Waiter: @unchecked Sendable {
     /// if there is none. Written by the thread that claimed the waiter.
     public var restitution: [[UInt8]] = []
     /// The monotonic time at which its loop has suspended the client.
-    public var startMilliseconds: Int64 = 0
+    public var start: MonotonicTime = .zero
     private let claimed = Atomic<Bool>(false)
 
     public init(

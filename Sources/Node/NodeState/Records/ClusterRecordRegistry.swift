@@ -12,14 +12,14 @@ public struct ClusterRecordOutcome: Equatable, Sendable {
 /// The times are monotonic, unless their name says Unix.
 public struct BackupReport: Sendable {
     /// Since when this node has been responsible for sending backups; nil while it is not.
-    public var sinceMilliseconds: Int64?
+    public var since: MonotonicTime?
     /// See `BackupState.held`.
     public var isHeld = false
     /// The backup store has this node's writes up to this time.
-    public var shipped: (unixMilliseconds: Int64, monotonicMilliseconds: Int64)?
+    public var shipped: (unixMilliseconds: Int64, monotonicTime: MonotonicTime)?
     /// The removed keyspaces whose folders the backup no longer needs.
     public var shippedKeyspaces: [KeyspaceID] = []
-    public var fullMilliseconds: Int64?
+    public var lastFull: MonotonicTime?
     /// The bytes sent so far of the full backup that is under way.
     public var sentBytes = 0
     public var failure: String?
@@ -32,7 +32,7 @@ public struct BackupReport: Sendable {
     public var restorableLagMilliseconds: Int64 = 0
     public var forks: [String] = []
     /// When this node last read its backups back, and what was wrong.
-    public var checkedMilliseconds: Int64?
+    public var checkedAt: MonotonicTime?
     public var damage: String?
 
     public static let checkMilliseconds: Int64 = 86_400_000

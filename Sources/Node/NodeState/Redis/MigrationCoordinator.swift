@@ -44,10 +44,10 @@ public struct MigrationCoordinator {
     private let faults: MigrationFaults
     private var attempt = Attempt.none
     private var actions: [Action] = []
-    private var actionStartMilliseconds: Int64 = 0
+    private var actionStart: MonotonicTime = .zero
     private var roundCount = 0
     /// Since when clients are held. All actions from then on share `pauseMillisecondsMax`.
-    private var pauseStartMilliseconds: Int64?
+    private var pauseStart: MonotonicTime?
     private var pauseMillisecondsMax: Int64 = 0
     private var hasKeyspaces = false
 
@@ -66,17 +66,18 @@ public struct MigrationCoordinator {
     /// `returnPauseMilliseconds` limits how long the way back holds clients; a request for the switch has its own
     /// limit.
     public mutating func next(
-        in state: MigrationState, request: MigrationProgress.Request?, returnPauseMilliseconds: Int64, now: Int64
+        in state: MigrationState, request: MigrationProgress.Request?, returnPauseMilliseconds: Int64,
+        now: MonotonicTime
     ) -> Action {
         if actions.isEmpty {
             pauseMillisecondsMax = returnPauseMilliseconds
             hasKeyspaces = !state.keyspaces.isEmpty
-            actionStartMilliseconds = now
+            actionStart = now
             actions = plan(from: state.phase, request: request)
         }
         if case .enter(let phase) = actions[0] {
             invariant(state.phase.mayPrecede(phase) || !faults.isEmpty, "a migration skips a phase")
-            if phase.stance == .holds { pauseStartMilliseconds = pauseStartMilliseconds ?? now }
+            if phase.stance == .holds { pauseStart = pauseStart ?? now }
         }
         return actions[0]
     }
@@ -132,23 +133,23 @@ public struct MigrationCoordinator {
     }
 
     /// When the current action stops waiting.
-    public var deadlineMilliseconds: Int64 {
-        if let pauseStartMilliseconds { return pauseStartMilliseconds + pauseMillisecondsMax }
+    public var deadline: MonotonicTime {
+        if let pauseStart { return pauseStart + pauseMillisecondsMax }
         return switch actions.first {
-        case .awaitVotes: actionStartMilliseconds + 15_000
-        case .closeSourceAgain: actionStartMilliseconds + 10_000
+        case .awaitVotes: actionStart + 15_000
+        case .closeSourceAgain: actionStart + 10_000
         // These actions have no deadline, since their duration depends on the data. An adoption fails by itself if a
         // member is silent.
-        case .awaitCopiedKeyspaces where hasKeyspaces, .awaitPartitions, .copyChanges: .max
-        default: actionStartMilliseconds + Self.preparationMillisecondsMax
+        case .awaitCopiedKeyspaces where hasKeyspaces, .awaitPartitions, .copyChanges: .distantFuture
+        default: actionStart + Self.preparationMillisecondsMax
         }
     }
 
     /// Takes the result of the action from `next`. Returns the milliseconds to wait before the next one.
-    public mutating func note(_ progress: Progress, now: Int64) -> Int {
+    public mutating func note(_ progress: Progress, now: MonotonicTime) -> Int {
         switch progress {
         case .done: advance(now: now)
-        case .waiting where now < deadlineMilliseconds: return now - actionStartMilliseconds < 500 ? 1 : 20
+        case .waiting where now < deadline: return now - actionStart < 500 ? 1 : 20
         case .waiting(let obstacle) where actions.first == .closeSourceAgain:
             // The cluster has the data, and must not wait for a server that may never return.
             outcome.warnings = [obstacle + ", and may accept writes: let no client use it"]
@@ -161,22 +162,22 @@ public struct MigrationCoordinator {
         return 0
     }
 
-    private mutating func advance(now: Int64) {
-        let elapsedMilliseconds = now - exchange(&actionStartMilliseconds, with: now)
+    private mutating func advance(now: MonotonicTime) {
+        let elapsedMilliseconds = now - exchange(&actionStart, with: now)
         // Repeat until a round is short: after each round, only the writes made during that round remain to be copied.
-        if [.catchUp, .copyChanges].contains(actions[0]), pauseStartMilliseconds == nil {
+        if [.catchUp, .copyChanges].contains(actions[0]), pauseStart == nil {
             roundCount += 1
             if elapsedMilliseconds >= Self.lagMillisecondsMax, roundCount < Self.roundsMax { return }
         }
         actions.removeFirst()
         guard actions.isEmpty else { return }
         attempt = .none
-        if let start = pauseStartMilliseconds.take() { outcome.pauseMilliseconds = now - start }
+        if let start = pauseStart.take() { outcome.pauseMilliseconds = now - start }
     }
 
     private mutating func fail(because reason: String) {
         attempt = .failed
-        pauseStartMilliseconds = nil
+        pauseStart = nil
         outcome = MigrationOutcome()
         outcome.failure = reason
     }

@@ -115,17 +115,17 @@ public struct ClusterReport: Sendable {
     }
 
     /// When the report was made.
-    public var monotonicMilliseconds: Int64 = 0
+    public var monotonicTime: MonotonicTime = .zero
     /// Why this node has declared itself stalled and leaves its work to its peers; nil if it has not.
     public var stall: StallCause?
     public var freshness = Freshness.current
     public var clock = Clock()
     /// After a start or a pause, the monotonic time until which the node waits for its links to report the state of the
     /// peers.
-    public var peersExpectedMilliseconds = Int64.min
+    public var peersExpectedAt = MonotonicTime.distantPast
     /// If there is no newer report by this monotonic time, the process is assumed to have been paused, and peers may
     /// have taken its clients.
-    public var expiryMilliseconds = Int64.max
+    public var expiry = MonotonicTime.distantFuture
     /// The name that peers know the node by.
     public var name = ""
     /// Nil while the node waits for a cluster.

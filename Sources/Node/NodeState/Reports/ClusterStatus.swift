@@ -26,7 +26,7 @@ public struct ClusterStatus: ~Copyable, Sendable {
 
     /// The report, with the peers' lags recomputed for the monotonic time `now`, because the peer thread may not have
     /// run for a while.
-    public func report(atMilliseconds now: Int64) -> ClusterReport {
+    public func report(at now: MonotonicTime) -> ClusterReport {
         var report = report.withLock { $0 }
         for (index, peer) in report.peers.enumerated() where peer.lagMilliseconds != nil {
             if let lag = peer.lag { report.peers[index].lagMilliseconds = lag.milliseconds(at: now) }

@@ -45,7 +45,7 @@ public struct ServiceVerdict: Sendable {
     public var takesSentinelClients: Bool { obstacle == nil || obstacle?.cause == .following }
 
     /// `lagMillisecondsMax` is a further limit of the node's lag, which applies in addition to ready-lag-seconds.
-    public init(_ node: Node, _ report: ClusterReport, nowMilliseconds now: Int64, lagMillisecondsMax: Int64 = .max) {
+    public init(_ node: Node, _ report: ClusterReport, now: MonotonicTime, lagMillisecondsMax: Int64 = .max) {
         let sharedGate = node[gate: .clock] ?? node.diskGate
         obstacle = Self.ownObstacle(node, report, now)
         if obstacle == nil {
@@ -65,20 +65,20 @@ public struct ServiceVerdict: Sendable {
     }
 
     /// The obstacle that takes the node out of service whatever the state of its peers; nil if there is none.
-    private static func ownObstacle(_ node: Node, _ report: ClusterReport, _ now: Int64) -> Obstacle? {
+    private static func ownObstacle(_ node: Node, _ report: ClusterReport, _ now: MonotonicTime) -> Obstacle? {
         if !node.isLoading, let gate = node.ownGate, gate != .recovering { return Obstacle(.rejectsWrites, gate.text) }
         if let text = node.loadingObstacle(report) { return Obstacle(.starting, text) }
         // An expired report shows that the process was paused: a loop may run before the peer thread has noticed the
         // pause.
         let hasPaused =
-            now >= report.expiryMilliseconds && report.peers.contains { $0.isLinked && $0.health == "alive" }
+            now >= report.expiry && report.peers.contains { $0.isLinked && $0.health == "alive" }
         // The failure detector calls a disk stuck only beside a peer that works, and the node then often hears no
         // report of fitness. The report also expires if the peer thread is waiting for the disk.
         if report.stall == .stuckDisk || hasPaused && node.persistence.withLock({ $0.diskIsSlow }) {
             return Obstacle(.other, "ERR The disk of this node is stuck")
         }
         if hasPaused
-            || impairment(report) == .catchingUp && now < report.peersExpectedMilliseconds && !report.peers.isEmpty
+            || impairment(report) == .catchingUp && now < report.peersExpectedAt && !report.peers.isEmpty
         {
             return catchingUp(report)
         }
@@ -104,7 +104,7 @@ public struct ServiceVerdict: Sendable {
         let lags = report.peers.compactMap { peer -> (milliseconds: Int64, node: UInt8)? in
             guard peer.isServing, !peer.hasJustReturned, let lag = peer.lag, let silence = peer.silentMilliseconds
             else { return nil }
-            return (lag.milliseconds(at: report.monotonicMilliseconds - silence), peer.node)
+            return (lag.milliseconds(at: report.monotonicTime - silence), peer.node)
         }
         return lags.max { $0.milliseconds < $1.milliseconds } ?? (0, 0)
     }
@@ -143,11 +143,11 @@ extension ClusterReport.Peer {
 
 extension Node {
     /// The status of replication at this moment.
-    public var clusterReport: ClusterReport { cluster.report(atMilliseconds: process.steadyMilliseconds()) }
+    public var clusterReport: ClusterReport { cluster.report(at: process.monotonicTime()) }
 
     public func serviceVerdict(lagMillisecondsMax: Int64 = .max) -> ServiceVerdict {
         ServiceVerdict(
-            self, cluster.withLock { $0 }, nowMilliseconds: process.steadyMilliseconds(),
+            self, cluster.withLock { $0 }, now: process.monotonicTime(),
             lagMillisecondsMax: lagMillisecondsMax)
     }
 

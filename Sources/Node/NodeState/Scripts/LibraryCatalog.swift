@@ -146,14 +146,14 @@ public final class LibraryCatalog: Sendable {
         }
     }
 
-    public func scheduleRetries(nowMilliseconds: Int64, memoryBytesMax: Int) {
+    public func scheduleRetries(now: MonotonicTime, memoryBytesMax: Int) {
         contents.withLock { contents in
             if contents.failed.isEmpty || contents.retries.memoryBytesMax != memoryBytesMax {
-                contents.retries = RetrySchedule(memoryBytesMax: memoryBytesMax, lastMilliseconds: nowMilliseconds)
+                contents.retries = RetrySchedule(memoryBytesMax: memoryBytesMax, lastAttempt: now)
             } else if contents.retried.isEmpty,
-                nowMilliseconds - contents.retries.lastMilliseconds >= contents.retries.delayMilliseconds
+                now - contents.retries.lastAttempt >= contents.retries.delayMilliseconds
             {
-                contents.retries.lastMilliseconds = nowMilliseconds
+                contents.retries.lastAttempt = now
                 contents.retries.delayMilliseconds *= 2
                 contents.retried = contents.failed.sorted()[...]
             }
@@ -177,7 +177,7 @@ public final class LibraryCatalog: Sendable {
 /// Schedules retries of loads that may have failed transiently: a stalled machine, a memory limit, other libraries.
 private struct RetrySchedule {
     var memoryBytesMax = 0
-    var lastMilliseconds: Int64 = 0
+    var lastAttempt: MonotonicTime = .zero
     /// Doubles with each retry, so that a library that never loads costs almost nothing.
     var delayMilliseconds = Self.firstDelayMilliseconds
 

@@ -95,7 +95,7 @@ extension Node {
     func resumeAbandonedIndex() {
         guard indexes.generation > 0, case let all = indexes.contents.indexes,
             all.contains(where: { $0.memory.isAbandoned }), !all.contains(where: { $0.memory.isBuilding }),
-            indexes.isRetryDue(steadyMilliseconds: process.steadyMilliseconds()),
+            indexes.isRetryDue(monotonicTime: process.monotonicTime()),
             all.contains(where: { $0.memory.resume(ifItFits: memory) })
         else { return }
         indexes.noteChange()

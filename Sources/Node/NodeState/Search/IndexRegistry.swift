@@ -91,9 +91,9 @@ public final class IndexRegistry: Sendable {
     func noteChange() { changes.add(1, ordering: .releasing) }
 
     /// True at most once every two seconds, which gives upkeep time to begin building the index that was resumed last.
-    func isRetryDue(steadyMilliseconds now: Int64) -> Bool {
-        guard now >= retryMilliseconds.load(ordering: .relaxed) else { return false }
-        retryMilliseconds.store(now + 2000, ordering: .relaxed)
+    func isRetryDue(monotonicTime now: MonotonicTime) -> Bool {
+        guard now >= MonotonicTime(milliseconds: retryMilliseconds.load(ordering: .relaxed)) else { return false }
+        retryMilliseconds.store((now + 2000).milliseconds, ordering: .relaxed)
         return true
     }
 

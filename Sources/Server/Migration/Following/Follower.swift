@@ -216,7 +216,7 @@ final class FollowRun: Sendable {
         var pauseMilliseconds = Int64(50)
         var logged = ""
         while isActive {
-            let start = SystemClock.monotonicMilliseconds
+            let start = SystemClock.monotonicTime
             do { return try body() } catch {
                 if case .stop(let reason) = error { return stop(reason) }
                 guard case .link(let reason) = error, isActive else { return }
@@ -224,14 +224,14 @@ final class FollowRun: Sendable {
                     $0.shards[shard].phase = .connecting
                     $0.shards[shard].linkError = reason
                 }
-                let now = SystemClock.monotonicMilliseconds
+                let now = SystemClock.monotonicTime
                 if now - start > 10_000 {
                     pauseMilliseconds = 50
                     logged = ""
                 }
                 if reason != logged { host.warn("no link to the source, trying again: \(reason)") }
                 logged = reason
-                while isActive, SystemClock.monotonicMilliseconds < now + pauseMilliseconds {
+                while isActive, SystemClock.monotonicTime < now + pauseMilliseconds {
                     MigrationHost.sleep(milliseconds: 10)
                 }
                 pauseMilliseconds = min(pauseMilliseconds * 2, 1000)

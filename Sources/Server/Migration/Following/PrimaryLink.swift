@@ -35,7 +35,7 @@ final class PrimaryLink {
     private var overflow: SpoolFile?
     private var overflowStart = 0
     private var arrived = ByteBuffer(capacity: 64 << 10)
-    private var lastAcknowledgementMilliseconds = Int64.min / 2
+    private var lastAcknowledgement = MonotonicTime.longAgo
     /// The link's failure. It is thrown only when all input that arrived before it has been used.
     private var failure: FollowFailure?
     /// The replication offset that is acknowledged to the primary; zero until the dump has been loaded.
@@ -169,11 +169,11 @@ final class PrimaryLink {
     /// Reads without waiting, and acknowledges once a second.
     func keepAlive() {
         receive()
-        if SystemClock.monotonicMilliseconds - lastAcknowledgementMilliseconds >= 1000 { acknowledge() }
+        if SystemClock.monotonicTime - lastAcknowledgement >= 1000 { acknowledge() }
     }
 
     func acknowledge() {
-        lastAcknowledgementMilliseconds = SystemClock.monotonicMilliseconds
+        lastAcknowledgement = SystemClock.monotonicTime
         // Send nothing while output is pending: a primary that is not reading needs only the latest offset later.
         guard failure == nil, connection.bytesWaiting == 0 else { return }
         do { try send(.init(words: "REPLCONF", "ACK", "\(appliedOffset)")) } catch { failure = error }

@@ -33,10 +33,10 @@ final class SourceClient {
     private var watch: ShardSession?
     private var unblocking: Unblocker.Attempt?
     /// The start of the time within which the round must find a working link, and the time of its next attempt.
-    private var patienceStartMilliseconds: Int64 = 0
-    private var retryMilliseconds: Int64 = 0
+    private var patienceStart: MonotonicTime = .zero
+    private var nextRetry: MonotonicTime = .zero
     /// The time at which the links that still owe replies are given up.
-    private(set) var deadlineMilliseconds = Int64.max
+    private(set) var deadline = MonotonicTime.distantFuture
     private var observer = WorkloadObserver()
     private var reader = BodyReader()
     private var random: SeededRandom
@@ -61,10 +61,10 @@ final class SourceClient {
         return unblocking != nil || !isIdle && !sessions.values.contains(where: \.link.isAwaitingReplies)
     }
 
-    func beginRound(now: Int64) {
+    func beginRound(now: MonotonicTime) {
         invariant(isIdle, "a client's commands would overtake those that the source still has")
         stage = .waiting
-        patienceStartMilliseconds = now
+        patienceStart = now
     }
 
     func transfer(_ poller: borrowing Poller, token: UInt64) {
@@ -81,17 +81,17 @@ final class SourceClient {
         }
     }
 
-    func advance(in migration: MigrationView, primaries: [SourcePrimary], now: Int64) {
+    func advance(in migration: MigrationView, primaries: [SourcePrimary], now: MonotonicTime) {
         guard !isIdle, let batch = remote.batch else {
             sessions = sessions.filter { $0.value.link.failure == nil }
             return
         }
-        if now >= deadlineMilliseconds {
+        if now >= deadline {
             probe("the source misses the deadline of a command")
             for session in sessions.values where session.link.isAwaitingReplies {
                 session.link.close(because: "\(session.link.endpoint) does not answer")
             }
-            deadlineMilliseconds = .max
+            deadline = .distantFuture
         }
         if case .sent(let calls) = stage {
             let mustEnd = batch.mayBlock && (batch.interruption != nil || migration.stance != .forwards)
@@ -101,29 +101,29 @@ final class SourceClient {
             guard takeStreamEnds(of: call, batch) else { return }
         }
         stage = .waiting
-        deadlineMilliseconds = .max
+        deadline = .distantFuture
         if batch.firstPending != nil, batch.interruption == nil {
             if !migration.diverts(batch.context.database) {
                 batch.routeAgain(batch.pendingPieces)
             } else if migration.stance == .holds {
-                patienceStartMilliseconds = now
+                patienceStart = now
                 guard migration.isOverdue else { return }
                 for piece in batch.pendingPieces { batch.fail(piece, with: .switchIsStuck) }
             } else {
-                if now >= retryMilliseconds {
+                if now >= nextRetry {
                     start(batch, databases: migration.databases, primaries: primaries, now: now)
                 }
                 guard batch.firstPending == nil else { return }
             }
         }
         stage = .idle
-        deadlineMilliseconds = .max
+        deadline = .distantFuture
         reports.append(.roundEnded)
     }
 
     // MARK: Sending
 
-    private func start(_ batch: RemoteBatch, databases: DatabaseMap, primaries: [SourcePrimary], now: Int64) {
+    private func start(_ batch: RemoteBatch, databases: DatabaseMap, primaries: [SourcePrimary], now: MonotonicTime) {
         guard !primaries.isEmpty else { return retry(batch, because: "this node has not found its primary", now: now) }
         let calls = batch.pendingPieces.map {
             SourceCall(piece: $0, of: batch, primaries: primaries, usualShard: usualShard, reader: &reader)
@@ -154,21 +154,21 @@ final class SourceClient {
                     [Array("XREVRANGE".utf8), calls[0].commands[0][end.key]] + [[UInt8]](words: "+", "-", "COUNT", "1"))
             }
             stage = .findingStreamEnds(calls[0])
-            deadlineMilliseconds = now + node.remoteReplyMillisecondsMax
+            deadline = now + node.remoteReplyMillisecondsMax
         } else {
             send(calls, of: batch)
             let wait = batch.mayBlock ? min(calls[0].timeoutMilliseconds, 1 << 60) : 0
-            deadlineMilliseconds = batch.mayBlock && wait == 0 ? .max : now + wait + node.remoteReplyMillisecondsMax
+            deadline = batch.mayBlock && wait == 0 ? .distantFuture : now + wait + node.remoteReplyMillisecondsMax
         }
         for shard in primaries.indices { sessions[shard]?.link.flush() }
     }
 
-    private func hasPatience(now: Int64) -> Bool {
-        now - patienceStartMilliseconds < node.cluster.keyspaces.timeoutMilliseconds
+    private func hasPatience(now: MonotonicTime) -> Bool {
+        now - patienceStart < node.cluster.keyspaces.timeoutMilliseconds
     }
 
-    private func retry(_ batch: RemoteBatch, because reason: String, now: Int64) {
-        retryMilliseconds = now + Self.retryPauseMilliseconds
+    private func retry(_ batch: RemoteBatch, because reason: String, now: MonotonicTime) {
+        nextRetry = now + Self.retryPauseMilliseconds
         if hasPatience(now: now) { return }
         let error = CommandError.built("TRYAGAIN The Redis server that is being moved is unavailable: \(reason)")
         for piece in batch.pendingPieces { batch.fail(piece, with: error) }
@@ -226,8 +226,8 @@ final class SourceClient {
 
     /// Whether all replies of the round have arrived. With `unblocks` it also makes the source end a blocking command.
     /// A round does not end before its CLIENT UNBLOCK is answered, because a late one could unblock the next command.
-    private func haveRepliesArrived(unblocks: Bool, of batch: RemoteBatch, now: Int64) -> Bool {
-        if let attempt = unblocking, now - attempt.firstMilliseconds > Self.unblockMillisecondsMax,
+    private func haveRepliesArrived(unblocks: Bool, of batch: RemoteBatch, now: MonotonicTime) -> Bool {
+        if let attempt = unblocking, now - attempt.firstTry > Self.unblockMillisecondsMax,
             batch.interruption != nil || attempt.isUnderWay
         {
             sessions[usualShard]?.link.close(because: "the source does not end a blocking command")
@@ -249,7 +249,7 @@ final class SourceClient {
     }
 
     private func takeReplies(
-        to calls: [(call: SourceCall, places: [ClosedRange<Int>])], of batch: RemoteBatch, now: Int64
+        to calls: [(call: SourceCall, places: [ClosedRange<Int>])], of batch: RemoteBatch, now: MonotonicTime
     ) {
         defer { sessions = sessions.filter { $0.value.link.failure == nil } }
         if sessions.values.contains(where: \.link.hasOverflowed) { return batch.noteOverflow(of: batch.pendingPieces) }
@@ -277,7 +277,7 @@ final class SourceClient {
                 )
             }
         }
-        if batch.mayBlock { patienceStartMilliseconds = now }
+        if batch.mayBlock { patienceStart = now }
         if let obstacle { retry(batch, because: obstacle, now: now) }
     }
 

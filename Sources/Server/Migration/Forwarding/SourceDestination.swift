@@ -11,11 +11,11 @@ public final class SourceDestination: RemoteDestination {
     /// The `SourceStatus.generation` of `migration`.
     public private(set) var generation: UInt64 = 0
     public private(set) var migration = MigrationView()
-    public private(set) var nextTickMilliseconds = Int64.max
+    public private(set) var nextTick = MonotonicTime.distantFuture
     private let node: Node
     private let unblocker: Unblocker
     private var primaries: [SourcePrimary] = []
-    private var stanceSinceMilliseconds: Int64 = 0
+    private var stanceSince: MonotonicTime = .zero
     private var hasNewStance = false
     /// By client id.
     private var clients: [UInt64: SourceClient] = [:] {
@@ -27,7 +27,7 @@ public final class SourceDestination: RemoteDestination {
     private var due: [UInt64] = []
     private var ticking: Set<UInt64> = []
     /// A lower bound on the deadlines of the clients.
-    private var nextDeadlineMilliseconds = Int64.max
+    private var nextDeadline = MonotonicTime.distantFuture
 
     /// The poller's tokens for the links to the source begin here, above those of the links to other nodes.
     public static var firstToken: UInt64 { 3 << 62 }
@@ -49,16 +49,16 @@ public final class SourceDestination: RemoteDestination {
     }
 
     /// Updates `migration` and the source's primaries from the node's state, and closes links to former primaries.
-    public func adoptMigration(now: Int64) {
+    public func adoptMigration(now: MonotonicTime) {
         defer {
             migration.isOverdue =
-                migration.stance == .holds && now - stanceSinceMilliseconds > node.cluster.keyspaces.timeoutMilliseconds
+                migration.stance == .holds && now - stanceSince > node.cluster.keyspaces.timeoutMilliseconds
         }
         guard exchange(&generation, with: node.cluster.source.generation) != generation else { return }
         let report = node.cluster.source.report
         migration.databases = report.order?.databases ?? .whole
         if exchange(&migration.stance, with: report.migration?.phase.stance ?? .serves) != migration.stance {
-            stanceSinceMilliseconds = now
+            stanceSince = now
             hasNewStance = true
         }
         primaries = report.progress.primaries
@@ -66,7 +66,7 @@ public final class SourceDestination: RemoteDestination {
         for (id, client) in clients.sorted(by: { $0.key < $1.key }) {
             if !primaries.isEmpty { client.closeLinks(except: primaries) }
             due.append(id)
-            nextTickMilliseconds = 0
+            nextTick = .zero
         }
     }
 
@@ -74,29 +74,29 @@ public final class SourceDestination: RemoteDestination {
         if case .source = target { true } else { false }
     }
 
-    public override func startRound(of batch: RemoteBatch, for remote: RemoteClient, now: Int64) {
+    public override func startRound(of batch: RemoteBatch, for remote: RemoteClient, now: MonotonicTime) {
         if clients[remote.id] == nil { clients[remote.id] = SourceClient(remote, unblocker: unblocker, on: node) }
         clients[remote.id]?.beginRound(now: now)
         advance(remote.id, now: now)
     }
 
-    public override func cancelWait(of client: RemoteClient, now: Int64) { advance(client.id, now: now) }
+    public override func cancelWait(of client: RemoteClient, now: MonotonicTime) { advance(client.id, now: now) }
 
-    public override func release(_ client: RemoteClient, now: Int64) {
+    public override func release(_ client: RemoteClient, now: MonotonicTime) {
         if !clients.isEmpty { clients[client.id] = nil }
     }
 
     public func note(_ event: PollEvent) { due.append(event.token - Self.firstToken) }
 
     /// Advances the clients that have had an event, or whose tick or deadline is due. Call once a turn.
-    public func step(_ poller: borrowing Poller, now: Int64) {
-        if now >= nextTickMilliseconds {
+    public func step(_ poller: borrowing Poller, now: MonotonicTime) {
+        if now >= nextTick {
             due += exchange(&ticking, with: []).sorted()
-            if now >= nextDeadlineMilliseconds {
-                due += clients.filter { $0.value.deadlineMilliseconds < .max }.keys.sorted()
-                nextDeadlineMilliseconds = .max
+            if now >= nextDeadline {
+                due += clients.filter { $0.value.deadline < .distantFuture }.keys.sorted()
+                nextDeadline = .distantFuture
             }
-            nextTickMilliseconds = nextDeadlineMilliseconds
+            nextTick = nextDeadline
         }
         for id in exchange(&due, with: []) {
             if id == 0 { unblocker.transfer(poller, token: Self.firstToken) }
@@ -105,16 +105,16 @@ public final class SourceDestination: RemoteDestination {
         }
     }
 
-    private func advance(_ id: UInt64, now: Int64) {
+    private func advance(_ id: UInt64, now: MonotonicTime) {
         if let client = clients[id] {
             client.advance(in: migration, primaries: primaries, now: now)
             for each in exchange(&client.reports, with: []) { report(each, of: client.remote) }
-            nextDeadlineMilliseconds = min(nextDeadlineMilliseconds, client.deadlineMilliseconds)
-            nextTickMilliseconds = min(nextTickMilliseconds, nextDeadlineMilliseconds)
+            nextDeadline = min(nextDeadline, client.deadline)
+            nextTick = min(nextTick, nextDeadline)
             if client.needsTicks { ticking.insert(id) }
             if client.isIdle, migration.stance == .serves { clients[id] = nil }
         }
         if unblocker.needsTicks { ticking.insert(0) }
-        if !ticking.isEmpty { nextTickMilliseconds = min(nextTickMilliseconds, now + Self.tickMilliseconds) }
+        if !ticking.isEmpty { nextTick = min(nextTick, now + Self.tickMilliseconds) }
     }
 }

@@ -2,14 +2,15 @@
 ///
 /// The client's session then gets either its element or an error that proves that nothing was popped. Closing the
 /// session instead would lose an element that is popped in the same moment.
+import A2Base
 import A2NodeState
 import A2OS
 import A2RESPClient
 
 final class Unblocker {
     struct Attempt {
-        let firstMilliseconds: Int64
-        fileprivate let latestMilliseconds: Int64
+        let firstTry: MonotonicTime
+        fileprivate let latestTry: MonotonicTime
         fileprivate let link: SourceLink
         fileprivate let sentCount: Int
 
@@ -38,13 +39,13 @@ final class Unblocker {
 
     /// Sends CLIENT UNBLOCK for the session, unless the `former` attempt is too recent. An attempt has no effect if it
     /// overtakes the blocking command, so the caller has to repeat it.
-    func unblock(_ session: ShardSession, after former: Attempt?, now: Int64) -> Attempt {
-        if let former, now - former.latestMilliseconds < Self.pauseMilliseconds { return former }
+    func unblock(_ session: ShardSession, after former: Attempt?, now: MonotonicTime) -> Attempt {
+        if let former, now - former.latestTry < Self.pauseMilliseconds { return former }
         let link = connect(to: session.link.primary)
         if let id = session.clientID { link.append(.init(words: "CLIENT", "UNBLOCK", "\(id)", "ERROR")) }
         link.flush()
         return Attempt(
-            firstMilliseconds: former?.firstMilliseconds ?? now, latestMilliseconds: now, link: link,
+            firstTry: former?.firstTry ?? now, latestTry: now, link: link,
             sentCount: link.sentCount)
     }
 

@@ -53,20 +53,20 @@ final class ReplicaLink: @unchecked Sendable {
 
     func send(_ bytes: ByteView) throws(ReplicaFailure) {
         var rest = bytes
-        var lastProgress = SystemClock.monotonicMilliseconds
+        var lastProgress = SystemClock.monotonicTime
         while !rest.isEmpty {
             try requireNotKilled()
             let count = tls?.send(rest) ?? Socket.send(socket, rest)
             if count >= 0 {
                 rest = rest.dropFirst(count)
-                lastProgress = SystemClock.monotonicMilliseconds
+                lastProgress = SystemClock.monotonicTime
                 continue
             }
             guard count == Errno.wouldBlock else { throw ReplicaFailure("the connection broke") }
             // Read too: a replica that is loading a dump reads nothing, but sends empty lines to show that it is alive.
             try receive(expectsOffsets: false)
             guard
-                (SystemClock.monotonicMilliseconds - lastProgress) / 1000 < Self.silenceSecondsMax
+                (SystemClock.monotonicTime - lastProgress) / 1000 < Self.silenceSecondsMax
                     || silentSeconds < Self.silenceSecondsMax
             else { throw ReplicaFailure("it has read nothing for \(Self.silenceSecondsMax) seconds") }
             _ = Readiness.wait(socket, writing: true, timeoutMilliseconds: 1000)
@@ -100,8 +100,8 @@ final class ReplicaLink: @unchecked Sendable {
     /// Waits up to a minute for the other end to close. Closing a socket with unread input would reset the connection,
     /// and the end of the dump could be lost.
     func awaitClose() {
-        let end = SystemClock.monotonicMilliseconds + Self.silenceSecondsMax * 1000
-        while SystemClock.monotonicMilliseconds < end, (try? receive(expectsOffsets: false)) != nil {
+        let end = SystemClock.monotonicTime + Self.silenceSecondsMax * 1000
+        while SystemClock.monotonicTime < end, (try? receive(expectsOffsets: false)) != nil {
             _ = Readiness.wait(socket, timeoutMilliseconds: 1000)
         }
     }

@@ -24,8 +24,8 @@ public final class ReplicaServer {
     private let encoder: KeyEncoder
     /// Nil if only functions are wanted.
     private let keys: NodeFeed?
-    private var nextCheckMilliseconds: Int64 = 0
-    private var nextPingMilliseconds: Int64 = 0
+    private var nextCheck: MonotonicTime = .zero
+    private var nextPing: MonotonicTime = .zero
     private var isPreparingDump = true
 
     private static let chunkBytes = 256 << 10
@@ -86,13 +86,13 @@ public final class ReplicaServer {
         feed.update { $0.isOnline = true }
         try flush()
         while true {
-            let start = SystemClock.monotonicMilliseconds
+            let start = SystemClock.monotonicTime
             let hasSent = try sendChanges()
             try check()
             // Pause four times as long as sending took if it included a large key: that is read under its partition's
             // lock, and may have changed again already.
             let pause =
-                encoder.takeHasReadLargeKey() ? 4 * (SystemClock.monotonicMilliseconds - start) : hasSent ? 1 : 5
+                encoder.takeHasReadLargeKey() ? 4 * (SystemClock.monotonicTime - start) : hasSent ? 1 : 5
             MigrationHost.sleep(milliseconds: Int(min(pause, 5000)))
         }
     }
@@ -101,7 +101,7 @@ public final class ReplicaServer {
     /// when it needs a new dump or its user's rights have been revoked. Call often.
     private func check() throws(ReplicaFailure) {
         let node = host.node
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         if request.scope == .stream, let reason = feed.breakReason {
             throw ReplicaFailure("\(reason); it needs a new dump")
         }
@@ -113,8 +113,8 @@ public final class ReplicaServer {
             $0.acknowledgedOffset = link.acknowledgedOffset
             $0.silentSeconds = link.silentSeconds
         }
-        guard now >= nextCheckMilliseconds else { return }
-        nextCheckMilliseconds = now + 1000
+        guard now >= nextCheck else { return }
+        nextCheck = now + 1000
         var isAllowed = false
         if let current = node.users[link.client.user.name], current.continues(link.client.user) {
             let command: [[UInt8]] = request.hasOffsets ? .init(words: "PSYNC", "?", "-1") : .init(words: "SYNC")
@@ -122,8 +122,8 @@ public final class ReplicaServer {
         }
         guard isAllowed else { throw ReplicaFailure("its user may no longer replicate") }
         if isPreparingDump { return try link.send("\n") }
-        guard now >= nextPingMilliseconds else { return }
-        nextPingMilliseconds = now + 5000
+        guard now >= nextPing else { return }
+        nextPing = now + 5000
         encoder.commands.append("PING")
         try flush()
     }

@@ -34,8 +34,8 @@ final class StrongKeyReader {
     private var feeds: [Feed] = []
     /// The connection that receives the invalidations of CLIENT TRACKING; nil if changes are not wanted.
     private var tracking: Connection?
-    private var nextPingMilliseconds: Int64 = 0
-    private var nextRenewalMilliseconds: Int64 = 0
+    private var nextPing: MonotonicTime = .zero
+    private var nextRenewal: MonotonicTime = .zero
 
     /// How often the feeds are renewed, because an owner forgets a feed that is not used.
     private static let renewalMilliseconds: Int64 = 15_000
@@ -90,9 +90,9 @@ final class StrongKeyReader {
             }
             generation = contents.generation
         }
-        let now = SystemClock.monotonicMilliseconds
-        if now >= nextRenewalMilliseconds {
-            nextRenewalMilliseconds = now + Self.renewalMilliseconds
+        let now = SystemClock.monotonicTime
+        if now >= nextRenewal {
+            nextRenewal = now + Self.renewalMilliseconds
             for feed in feeds where feed.request.sequence > 0 {
                 // Renew the feed with a request that is out of sequence, which does not advance it.
                 var renewal = feed.request
@@ -103,8 +103,8 @@ final class StrongKeyReader {
         guard let tracking else { return }
         // Keep the connection busy, because the option `timeout` closes idle clients. CLIENT ID is used, because PING
         // would fail while this node rejects writes.
-        if now >= nextPingMilliseconds {
-            nextPingMilliseconds = now + 500
+        if now >= nextPing {
+            nextPing = now + 500
             _ = try ReplicaFailure.wrapping { try tracking.reply(to: .init(words: "CLIENT", "ID")) }
         }
         _ = try ReplicaFailure.wrapping { try tracking.receive() }

@@ -50,7 +50,7 @@ final class DefinitionCopier {
     private var copied = Definitions()
     private var isSearchable = false
     private var warnings: [String] = []
-    private var dueMilliseconds: Int64 = 0
+    private var due: MonotonicTime = .zero
 
     private static let intervalMilliseconds: Int64 = 1000
 
@@ -63,13 +63,13 @@ final class DefinitionCopier {
     /// Copies the definitions if they have changed. Call while the cluster forwards; a later call retries after a
     /// failure.
     func follow(_ names: SearchNames, _ dialler: SourceDialler) {
-        guard SystemClock.monotonicMilliseconds >= dueMilliseconds, host.isWritable,
+        guard SystemClock.monotonicTime >= due, host.isWritable,
             names.state.withLock({ $0.hasChanged })
         else { return }
         if let shard = try? dialler.currentShards().first {
             try? copy(names, from: dialler.connect(to: shard.endpoint))
         }
-        dueMilliseconds = SystemClock.monotonicMilliseconds + Self.intervalMilliseconds
+        due = SystemClock.monotonicTime + Self.intervalMilliseconds
     }
 
     /// Copies the last changes, and returns a warning for each difference that remains. Call once the source is closed

@@ -18,7 +18,7 @@ struct FinalComparison {
 
     /// Throws if one of the keys differs between the source and this cluster. The keys have this cluster's database
     /// numbers. Clients are held meanwhile, so the comparison gives up at the deadline.
-    func requireEqual(_ keys: [WaitedKey], deadlineMilliseconds: Int64) throws {
+    func requireEqual(_ keys: [WaitedKey], deadline: MonotonicTime) throws {
         if keys.isEmpty { return }
         let byDatabase = Dictionary(grouping: keys, by: \.database).sorted { $0.key < $1.key }
         for (shard, server) in zip(source.shards, source.primaries) {
@@ -29,7 +29,7 @@ struct FinalComparison {
                     return shard.slots.contains { $0 ~= slot }
                 }
                 for start in stride(from: 0, to: names.count, by: Self.batchKeysMax) {
-                    guard SystemClock.monotonicMilliseconds < deadlineMilliseconds else {
+                    guard SystemClock.monotonicTime < deadline else {
                         throw FollowFailure.stop(
                             "the keys that change often take too long to compare: switch at a quieter time, or with "
                                 + "--no-verify")

@@ -50,7 +50,7 @@ final class MigrationDriver {
             if coordinator.isBetweenPlans { plan = PlanState(request: request) }
             let action = coordinator.next(
                 in: state, request: plan.request, returnPauseMilliseconds: node.switchPauseMillisecondsMax,
-                now: SystemClock.monotonicMilliseconds)
+                now: SystemClock.monotonicTime)
             node.cluster.source.outcome.withLock { [outcome = coordinator.outcome] in $0 = outcome }
             var progress = MigrationCoordinator.Progress.done
             do {
@@ -62,7 +62,7 @@ final class MigrationDriver {
                 record.publish(obstacle: "\(error)")
                 progress = .failed(reason: "\(error)")
             }
-            let pause = coordinator.note(progress, now: SystemClock.monotonicMilliseconds)
+            let pause = coordinator.note(progress, now: SystemClock.monotonicTime)
             if pause > 0 { MigrationHost.sleep(milliseconds: pause) }
         }
         plan = PlanState()
@@ -105,7 +105,7 @@ final class MigrationDriver {
             try finishStream()
         case .compareKeys:
             try FinalComparison(source: source, databases: order.databases, client: record.client)
-                .requireEqual(switchTerms.comparedKeys, deadlineMilliseconds: coordinator.deadlineMilliseconds)
+                .requireEqual(switchTerms.comparedKeys, deadline: coordinator.deadline)
         case .awaitAdoptions: return try record.votes().obstacle ?? keyspaces.obstacle(to: state.keyspaces)
         case .finishSwitch: try finishSwitch()
         case .abandonSwitch:
@@ -180,7 +180,7 @@ final class MigrationDriver {
     /// The name of a member whose replication lag exceeds five seconds; nil if there is none. Such a member would miss
     /// the fixed deadlines of the votes that follow.
     private var laggingMember: String? {
-        let reports = node.health.peerReports(nowMilliseconds: node.process.steadyMilliseconds()).values.map(\.health)
+        let reports = node.health.peerReports(now: node.process.monotonicTime()).values.map(\.health)
         return reports.filter { ($0.figures["lag-ms"] ?? 0) > 5000 }.map(\.name).min()
     }
 

@@ -124,13 +124,13 @@ final class MigrationKeyspaces {
     /// attempts fail while this node gives partitions back.
     func restore(_ former: [KeyspaceDefinition]) {
         if former.isEmpty { return }
-        let end = SystemClock.monotonicMilliseconds + Self.restorationMillisecondsMax
+        let end = SystemClock.monotonicTime + Self.restorationMillisecondsMax
         adopt(former)
         repeat {
             MigrationHost.sleep(milliseconds: Self.retryMilliseconds)
             if missing(of: former).isEmpty { return }
             if (try? check()) == nil { adopt(missing(of: former)) }
-        } while SystemClock.monotonicMilliseconds < end && host.node.cluster.source.report.order == nil
+        } while SystemClock.monotonicTime < end && host.node.cluster.source.report.order == nil
         for definition in missing(of: former) {
             host.warn(
                 "keyspace \(definition.name) has not returned after the cancelled move, so the keys of "

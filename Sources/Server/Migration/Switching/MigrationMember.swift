@@ -20,8 +20,8 @@ final class MigrationMember {
     private let dialler: SourceDialler
     private let faults = MigrationFaults.injected
     private var subscription: Connection?
-    private var nextSubscriptionMilliseconds: Int64 = 0
-    private var pingMilliseconds: Int64 = 0
+    private var nextSubscription: MonotonicTime = .zero
+    private var lastPing: MonotonicTime = .zero
     private var stored = MigrationVote()
     /// The pledge that this node is preparing for its next vote, and the migration step that it belongs to.
     private var pledge: (step: UInt64, pledge: Pledge)?
@@ -84,8 +84,8 @@ final class MigrationMember {
                 pause = Int64(retryMilliseconds)
                 source.update(dialler.order) { if $0.progress.primaries.isEmpty { $0.progress.linkError = "\(error)" } }
             }
-            let end = SystemClock.monotonicMilliseconds + pause
-            while SystemClock.monotonicMilliseconds < end, !dialler.isGivenUp() {
+            let end = SystemClock.monotonicTime + pause
+            while SystemClock.monotonicTime < end, !dialler.isGivenUp() {
                 MigrationHost.sleep(milliseconds: 50)
             }
         }
@@ -96,11 +96,11 @@ final class MigrationMember {
     /// Keeps a Pub/Sub subscription to the source. The replication stream cannot replace it: that stalls during a full
     /// transfer, and has no messages in a Redis Cluster.
     private func subscribe(to primaries: [SourcePrimary]) {
-        let now = SystemClock.monotonicMilliseconds
-        guard now >= nextSubscriptionMilliseconds else { return }
+        let now = SystemClock.monotonicTime
+        guard now >= nextSubscription else { return }
         login.save(for: order)
         guard let primary = primaries.first else { return }
-        nextSubscriptionMilliseconds = now + Int64(Self.retryMilliseconds)
+        nextSubscription = now + Int64(Self.retryMilliseconds)
         if let known = subscription, known.endpoint.host == primary.host, known.endpoint.port == primary.port {
             return ping(known, now: now)
         }
@@ -115,12 +115,12 @@ final class MigrationMember {
         node.cluster.source.update(order) { $0.progress.linkError = linkError }
     }
 
-    private func ping(_ connection: Connection, now: Int64) {
-        if connection.repliesAwaited == 0, now - pingMilliseconds >= Self.lookupMilliseconds {
-            pingMilliseconds = now
+    private func ping(_ connection: Connection, now: MonotonicTime) {
+        if connection.repliesAwaited == 0, now - lastPing >= Self.lookupMilliseconds {
+            lastPing = now
             try? connection.send(.init(words: "PING"))
         }
-        let isSilent = now - pingMilliseconds > Self.silenceMillisecondsMax
+        let isSilent = now - lastPing > Self.silenceMillisecondsMax
         node.cluster.source.update(order) { $0.progress.linkError = isSilent ? "it does not answer" : "" }
     }
 

@@ -34,7 +34,7 @@ final class ReturnCopier {
     private var gapEntryCounts: [WaitedKey: Int] = [:]
     private var streamsWithIdempotentAdds: Set<WaitedKey> = []
     private var quotas: Set<WaitedKey> = []
-    private var fewestGaps = (count: Int.max, sinceMilliseconds: Int64(0))
+    private var fewestGaps = (count: Int.max, since: MonotonicTime.zero)
     private var refusedDefinitions: [String] = []
     /// A primary that cannot hold the deadlines of hash fields; nil if all can.
     private let withoutFieldDeadlines: Endpoint?
@@ -195,9 +195,9 @@ final class ReturnCopier {
     /// have stopped closing. One node delivers all entries meanwhile, the gaps first.
     func obstacleOfGaps() -> String? {
         let count = gapEntryCounts.values.reduce(0, +)
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         if count < fewestGaps.count { fewestGaps = (count, now) }
-        guard count > 0, now - fewestGaps.sinceMilliseconds < Self.gapPatienceMilliseconds else { return nil }
+        guard count > 0, now - fewestGaps.since < Self.gapPatienceMilliseconds else { return nil }
         return "the consumers of \(names(of: gapEntryCounts.keys)) have \(count) older entries to read"
     }
 

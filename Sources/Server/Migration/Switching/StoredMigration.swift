@@ -29,11 +29,11 @@ struct StoredMigration {
 
     /// Polls until `obstacle` returns nil, and meanwhile publishes its text as the reason for the wait.
     private func wait(_ obstacle: () throws -> String?) throws {
-        let start = SystemClock.monotonicMilliseconds
+        let start = SystemClock.monotonicTime
         while let text = try obstacle() {
             _ = try state
             publish(obstacle: text)
-            let elapsed = SystemClock.monotonicMilliseconds - start
+            let elapsed = SystemClock.monotonicTime - start
             MigrationHost.sleep(milliseconds: elapsed < 500 ? 1 : 20)
         }
     }

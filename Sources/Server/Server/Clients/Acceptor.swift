@@ -62,9 +62,9 @@ struct Acceptor {
         do throws(SystemError) { try watch(poller) } catch { pause(poller) }
     }
 
-    mutating func tick(_ poller: borrowing Poller, nowMilliseconds: Int64) {
+    mutating func tick(_ poller: borrowing Poller, now: MonotonicTime) {
         resume(poller)
-        let failed = failures.due(nowMilliseconds: nowMilliseconds)
+        let failed = failures.due(now: now)
         if failed > 0 {
             shared.logger.error(
                 "more connections not accepted",
@@ -187,7 +187,7 @@ struct Acceptor {
     }
 
     private mutating func reportFailure(_ result: Int32) {
-        guard let suppressed = failures.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        guard let suppressed = failures.note(now: SystemClock.monotonicTime) else { return }
         shared.logger.error(
             "connection not accepted: new clients cannot connect; check free memory and the limit of open files",
             [

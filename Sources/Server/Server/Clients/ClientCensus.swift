@@ -11,7 +11,7 @@ struct ClientCensus {
     private var origins = FrequentValues<ClientOrigin>()
     private var clientCount = 0
     /// When the loop last had more clients than at the tick before.
-    private var growthMilliseconds = Int64.min / 2
+    private var lastGrowth = MonotonicTime.longAgo
     private var oldestWait: OldestWait?
     private var stuckReader: StuckReader?
     private var inputBytesMax = 0
@@ -26,24 +26,24 @@ struct ClientCensus {
     /// buffers of idle connections.
     mutating func step(
         _ connections: ConnectionTable, _ counters: LoopCounters, _ waits: WaitMeter, isCrowded: Bool,
-        nowMilliseconds now: Int64
+        now: MonotonicTime
     ) {
         if case let count = counters.clients.load(ordering: .relaxed), exchange(&clientCount, with: count) < count {
-            growthMilliseconds = now
+            lastGrowth = now
         }
         let end = min(nextSlot + connections.slots.count / Self.ticksPerRound + 1, connections.slots.count)
         while nextSlot < end {
             if let connection = connections[nextSlot] {
-                if connection.pointee.lastActiveMilliseconds < now - 2000 {
+                if connection.pointee.lastActive < now - 2000 {
                     connection.pointee.query.shrink(to: 16)
                 }
                 bytes += connection.pointee.memoryBytes
                 if let wait = waits.wait(of: connection) { oldestWait = wait.merged(with: oldestWait) }
-                if connection.pointee.unreadSinceMilliseconds != 0 { noteStuck(connection) }
+                if connection.pointee.unreadSince != .zero { noteStuck(connection) }
                 // Count the origins of connections that are between two seconds and a minute old, to find a leak. An
                 // ordinary connection is closed at once, or is as old as its application.
-                let isYoung = 2000..<60_000 ~= now - connection.pointee.createdMilliseconds
-                if isCrowded || isYoung && now - growthMilliseconds < 60_000 {
+                let isYoung = 2000..<60_000 ~= now - connection.pointee.createdAt
+                if isCrowded || isYoung && now - lastGrowth < 60_000 {
                     origins.add(ClientOrigin(connection.session.pointee))
                 }
                 inputBytesMax = max(inputBytesMax, connection.pointee.query.capacity)
@@ -72,7 +72,7 @@ struct ClientCensus {
     private mutating func noteStuck(_ connection: UnsafeMutablePointer<ClientConnection>) {
         let reader = StuckReader(
             id: connection.session.pointee.id, address: connection.pointee.address,
-            unsentBytes: connection.pointee.unsentBytes, sinceMilliseconds: connection.pointee.unreadSinceMilliseconds)
+            unsentBytes: connection.pointee.unsentBytes, since: connection.pointee.unreadSince)
         if reader.unsentBytes > 0 { stuckReader = reader.older(stuckReader) }
     }
 

@@ -28,7 +28,7 @@ struct ClientConnection: ~Copyable {
     var handshake: HandshakeStage?
     let address: String
     let localAddress: String
-    let createdMilliseconds: Int64
+    let createdAt: MonotonicTime
     /// `session` and `reply` are allocated separately, so that their addresses are stable while a command runs.
     let session: UnsafeMutablePointer<Session>
     let reply: UnsafeMutablePointer<ReplyWriter>
@@ -54,7 +54,7 @@ struct ClientConnection: ~Copyable {
     var isPostponed = false
     var strangerStage = StrangerQueue<ClientAddress>.Stage.new
 
-    var lastActiveMilliseconds: Int64
+    var lastActive: MonotonicTime
     var lastCommand: Command.Reference?
     var commandCount = 0
     var unanswered = UnansweredRequests()
@@ -63,12 +63,12 @@ struct ClientConnection: ~Copyable {
     /// The generation of the node's strong keyspaces when the latest command was first routed. A later generation shows
     /// that a conversion may have moved keys meanwhile.
     var routedGeneration: UInt64 = 0
-    /// When the current command first had to ask the keyspaces again; 0 if it has not.
-    var askedAgainSinceMilliseconds: Int64 = 0
-    /// Since when the pending output has exceeded the soft limit; 0 while it does not.
-    var overSoftLimitSinceMilliseconds: Int64 = 0
-    /// The time since which the socket has taken none of the pending output; 0 while the client is reading.
-    var unreadSinceMilliseconds: Int64 = 0
+    /// When the current command first had to ask the keyspaces again; `.zero` if it has not.
+    var askedAgainSince: MonotonicTime = .zero
+    /// Since when the pending output has exceeded the soft limit; `.zero` while it does not.
+    var overSoftLimitSince: MonotonicTime = .zero
+    /// The time since which the socket has taken none of the pending output; `.zero` while the client is reading.
+    var unreadSince: MonotonicTime = .zero
     private(set) var suspension: Suspension?
     /// `isSuspended` and `waitTraits` are derived from `suspension`. They are cached, because reading `suspension`
     /// retains and releases its payload.
@@ -117,7 +117,7 @@ struct ClientConnection: ~Copyable {
     /// The connection became ready to run while its replies were awaiting sync.
     var runsOnceSent = false
     /// Since when the next command, a large write, has waited for its `MemoryGrant`.
-    var lacksMemorySinceMilliseconds: Int64?
+    var lacksMemorySince: MonotonicTime?
     /// Close once everything has been sent; nothing more is executed.
     var closesAfterReply = false
     /// The poller has reported the end of the stream, but unread input may precede it.
@@ -134,13 +134,13 @@ struct ClientConnection: ~Copyable {
     static let uncountedBytes = 64 * 1024
 
     init(
-        descriptor: Int32, session: consuming Session, address: String, localAddress: String, nowMilliseconds: Int64
+        descriptor: Int32, session: consuming Session, address: String, localAddress: String, now: MonotonicTime
     ) {
         self.descriptor = descriptor
         self.address = address
         self.localAddress = localAddress
-        createdMilliseconds = nowMilliseconds
-        lastActiveMilliseconds = nowMilliseconds
+        createdAt = now
+        lastActive = now
         self.session = .allocate(capacity: 1)
         self.session.initialize(to: session)
         reply = .allocate(capacity: 1)

@@ -6,15 +6,15 @@ import A2PeerWire
 import A2RESP
 
 extension ClientConnection {
-    func matches(_ filter: ClientFilter, asker: UInt64, nowMilliseconds: Int64) -> Bool {
+    func matches(_ filter: ClientFilter, asker: UInt64, now: MonotonicTime) -> Bool {
         // Leave out a connection that will be closed at the end of this turn.
         if closesAfterReply, !output.pointee.hasOutput { return false }
         if filter.skipsCaller, session.pointee.id == asker { return false }
-        for condition in filter.conditions where !meets(condition, nowMilliseconds) { return false }
+        for condition in filter.conditions where !meets(condition, now) { return false }
         return true
     }
 
-    private func meets(_ condition: ClientFilter.Condition, _ now: Int64) -> Bool {
+    private func meets(_ condition: ClientFilter.Condition, _ now: MonotonicTime) -> Bool {
         switch condition {
         case .ids(let ids): return ids.contains(session.pointee.id)
         case .type(let type): return type == (replicationType ?? (session.pointee.isSubscribed ? .pubsub : .normal))
@@ -25,8 +25,8 @@ extension ClientConnection {
         case .name(let name): return name == session.pointee.name
         case .libraryName(let name): return name == session.pointee.libraryName
         case .libraryVersion(let text): return text == session.pointee.libraryVersion
-        case .ageSecondsMin(let seconds): return (now - createdMilliseconds) / 1000 >= seconds
-        case .idleSecondsMin(let seconds): return (now - lastActiveMilliseconds) / 1000 >= seconds
+        case .ageSecondsMin(let seconds): return (now - createdAt) / 1000 >= seconds
+        case .idleSecondsMin(let seconds): return (now - lastActive) / 1000 >= seconds
         case .database(let number): return number == session.pointee.database
         case .flags(let letters): return Set(letters).isSubset(of: flags.utf8)
         case .capabilities(let letters): return letters.isEmpty || session.pointee.acceptsRedirects
@@ -52,9 +52,9 @@ extension ClientConnection {
     }
 
     /// One line of CLIENT LIST, field by field as Redis 7.2 writes them.
-    func listLine(nowMilliseconds now: Int64) -> String {
-        let age = (now - createdMilliseconds) / 1000
-        let idle = (now - lastActiveMilliseconds) / 1000
+    func listLine(now: MonotonicTime) -> String {
+        let age = (now - createdAt) / 1000
+        let idle = (now - lastActive) / 1000
         let queued = session.pointee.transaction?.queue.count ?? -1
         let query = blocks.isEmpty ? self.query.count : blocks.bytes
         let queryFree = self.query.capacity - self.query.count

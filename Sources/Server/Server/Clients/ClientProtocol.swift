@@ -19,8 +19,8 @@ protocol ProtocolDriver: AnyObject {
     var loginState: LoginState { get }
     var work: ProtocolWork { get }
 
-    func tick(at nowMilliseconds: Int64)
-    func hasTimedOut(at nowMilliseconds: Int64) -> Bool
+    func tick(at now: MonotonicTime)
+    func hasTimedOut(at now: MonotonicTime) -> Bool
     /// The loop is closing the connection.
     func close()
 }
@@ -51,7 +51,7 @@ extension ClientProtocol {
     var work: ProtocolWork { .commands(self) }
 
     func endRun() {}
-    func tick(at nowMilliseconds: Int64) {}
+    func tick(at now: MonotonicTime) {}
     func close() {}
 }
 

@@ -44,14 +44,14 @@ final class ClientQuery: Sendable {
 
     /// Lists or kills the links to Redis replicas and primaries, which belong to no loop. Only the first loop calls
     /// this.
-    func answer(for links: ReplicationClients, nowMilliseconds now: Int64) -> Answer {
+    func answer(for links: ReplicationClients, now: MonotonicTime) -> Answer {
         var answer = Answer()
         for link in links.all {
             let connection = ClientConnection(describing: link)
             switch question {
-            case .list(let filter) where connection.matches(filter, asker: reply.client.client, nowMilliseconds: now):
-                answer.lines.append((link.id, connection.listLine(nowMilliseconds: now)))
-            case .kill(let filter, _) where connection.matches(filter, asker: reply.client.client, nowMilliseconds: now):
+            case .list(let filter) where connection.matches(filter, asker: reply.client.client, now: now):
+                answer.lines.append((link.id, connection.listLine(now: now)))
+            case .kill(let filter, _) where connection.matches(filter, asker: reply.client.client, now: now):
                 answer.count += 1
                 link.kill()
             case .list, .kill, .unblock: break
@@ -81,17 +81,17 @@ extension EventLoop {
 
     func answer(_ query: ClientQuery) {
         let asker = query.reply.client.client
-        let now = steadyMilliseconds
+        let now = monotonicTime
         var answer =
-            index == 0 ? query.answer(for: shared.replicationClients, nowMilliseconds: now) : ClientQuery.Answer()
+            index == 0 ? query.answer(for: shared.replicationClients, now: now) : ClientQuery.Answer()
         for case let connection? in connections.slots {
             let client = connection.session.pointee.id
             switch query.question {
             case .list(let filter):
-                guard connection.pointee.matches(filter, asker: asker, nowMilliseconds: now) else { continue }
-                answer.lines.append((client, connection.pointee.listLine(nowMilliseconds: now)))
+                guard connection.pointee.matches(filter, asker: asker, now: now) else { continue }
+                answer.lines.append((client, connection.pointee.listLine(now: now)))
             case .kill(let filter, _):
-                guard connection.pointee.matches(filter, asker: asker, nowMilliseconds: now) else { continue }
+                guard connection.pointee.matches(filter, asker: asker, now: now) else { continue }
                 answer.count += 1
                 if client == asker {
                     answer.killsAsker = true

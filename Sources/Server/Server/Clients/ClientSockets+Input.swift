@@ -76,7 +76,7 @@ extension ClientSockets {
         }
         if total > 0 {
             if connection.pointee.lastCommand == nil { refuseHandshake(connection) }
-            connection.pointee.lastActiveMilliseconds = steadyMilliseconds
+            connection.pointee.lastActive = monotonicTime
             LoopCounters.bump(counters.inputBytes, total)
             LoopCounters.bump(counters.reads, 1)
             scheduler.makeReady(connection)

@@ -113,17 +113,17 @@ extension ClientSockets {
         connection.pointee.countMemory(on: node)
         if node.memory.areClientsOverLimit, connection.pointee.countedBytes > 0 { closeSlowestReader() }
         census.noteOutput(bytes: pending)
-        if connection.pointee.unreadSinceMilliseconds == 0 {
-            connection.pointee.unreadSinceMilliseconds = steadyMilliseconds
+        if connection.pointee.unreadSince == .zero {
+            connection.pointee.unreadSince = monotonicTime
         }
         let limit = connection.pointee.outputLimit(limits.output)
         if connection.pointee.floodsUnauthenticated || limit.hardBytes > 0 && pending > limit.hardBytes {
             return giveUp(connection)
         }
         if limit.softBytes == 0 || pending <= limit.softBytes {
-            connection.pointee.overSoftLimitSinceMilliseconds = 0
-        } else if connection.pointee.overSoftLimitSinceMilliseconds == 0 {
-            connection.pointee.overSoftLimitSinceMilliseconds = steadyMilliseconds
+            connection.pointee.overSoftLimitSince = .zero
+        } else if connection.pointee.overSoftLimitSince == .zero {
+            connection.pointee.overSoftLimitSince = monotonicTime
             hasClientOverSoftLimit = true
         }
     }
@@ -153,9 +153,9 @@ extension ClientSockets {
     func closeUnread() {
         guard exchange(&hasClientOverSoftLimit, with: false) else { return }
         for case let connection? in connections.slots {
-            guard connection.pointee.overSoftLimitSinceMilliseconds != 0 else { continue }
+            guard connection.pointee.overSoftLimitSince != .zero else { continue }
             hasClientOverSoftLimit = true
-            let elapsed = steadyMilliseconds - connection.pointee.overSoftLimitSinceMilliseconds
+            let elapsed = monotonicTime - connection.pointee.overSoftLimitSince
             if elapsed > Int64(connection.pointee.outputLimit(limits.output).softSeconds) * 1000 {
                 giveUp(connection)
             }

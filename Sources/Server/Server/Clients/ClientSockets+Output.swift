@@ -58,8 +58,8 @@ extension ClientSockets {
     private func noteSent(bytes: Int, to connection: UnsafeMutablePointer<ClientConnection>) {
         LoopCounters.bump(counters.outputBytes, bytes)
         LoopCounters.bump(counters.writes, 1)
-        connection.pointee.lastActiveMilliseconds = steadyMilliseconds
-        connection.pointee.unreadSinceMilliseconds = 0
+        connection.pointee.lastActive = monotonicTime
+        connection.pointee.unreadSince = .zero
         connection.output.pointee.consume(bytes) { ReplyWriter.release($0) }
     }
 
@@ -160,7 +160,7 @@ extension ClientSockets {
                 return
             }
         }
-        connection.pointee.overSoftLimitSinceMilliseconds = 0
+        connection.pointee.overSoftLimitSince = .zero
         if output.pointee.buffer.capacity > keptBytesMax { output.pointee.buffer.shrink(to: 4096) }
         if connection.pointee.countedBytes > 0 { connection.pointee.countMemory(on: node) }
         if connection.pointee.closesAfterReply || connection.pointee.hasEnded, isFinished(connection) {

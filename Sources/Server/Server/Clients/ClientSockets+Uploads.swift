@@ -10,7 +10,7 @@ struct UploadQueue {
     fileprivate struct Admitted {
         let client: ClientAddress
         let commandCount: Int
-        let sinceMilliseconds: Int64
+        let since: MonotonicTime
     }
 
     /// The clients whose requests wait for memory, oldest first.
@@ -74,7 +74,7 @@ extension ClientSockets {
             if isShort, connection.pointee.isUploading, !isHeld(connection) {
                 guard admitted == nil else { return false }
                 admitted = UploadQueue.Admitted(
-                    client: client, commandCount: connection.pointee.commandCount, sinceMilliseconds: steadyMilliseconds
+                    client: client, commandCount: connection.pointee.commandCount, since: monotonicTime
                 )
             }
             connection.pointee.awaitsMemory = false
@@ -86,7 +86,7 @@ extension ClientSockets {
     }
 
     private func isSilent(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
-        steadyMilliseconds - connection.pointee.lastActiveMilliseconds > Self.silenceMillisecondsMax
+        monotonicTime - connection.pointee.lastActive > Self.silenceMillisecondsMax
             && !connection.pointee.mayHaveInput && !connection.pointee.isSuspended && !connection.pointee.isAwaitingSync
             && !connection.pointee.isBackpressured && !connection.pointee.isReady
     }
@@ -95,7 +95,7 @@ extension ClientSockets {
     /// request waits for.
     private func isOverdue(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         guard let admitted = uploads.admitted, admitted.client == connection.session.pointee.place else { return false }
-        return steadyMilliseconds - admitted.sinceMilliseconds > Self.admittedMillisecondsMax && !hasHadTurn(connection)
+        return monotonicTime - admitted.since > Self.admittedMillisecondsMax && !hasHadTurn(connection)
             && !connection.pointee.isAwaitingSync
     }
 

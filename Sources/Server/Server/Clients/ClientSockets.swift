@@ -56,7 +56,7 @@ final class ClientSockets {
     var hasManyClientsForMemory: Bool { keptBytesMax < ClientConnection.uncountedBytes }
 
     @inline(__always)
-    var steadyMilliseconds: Int64 { scheduler.nowMilliseconds }
+    var monotonicTime: MonotonicTime { scheduler.now }
 
     func attach(_ connection: UnsafeMutablePointer<ClientConnection>) {
         connections.insert(connection)
@@ -86,7 +86,7 @@ final class ClientSockets {
             allocating: ClientConnection(
                 descriptor: descriptor, session: session, address: address,
                 localAddress: localAddress,
-                nowMilliseconds: steadyMilliseconds))
+                now: monotonicTime))
         attach(connection)
         let place = connection.session.pointee.place
         if isSentinel {
@@ -141,7 +141,7 @@ final class ClientSockets {
 
     /// Applies the timeouts, and measures the buffers.
     func tick() {
-        let now = steadyMilliseconds
+        let now = monotonicTime
         if limits.idleSecondsMax > 0 { closeIdle(now: now) }
         closeUnread()
         closeStalledUploads()
@@ -155,9 +155,9 @@ final class ClientSockets {
         }
         closeOverdueLogins()
         reviewReservedPlaces()
-        warnings.tick(nowMilliseconds: now)
+        warnings.tick(now: now)
         let isCrowded = shared.clientCount.load(ordering: .relaxed) >= limits.clientsMax - limits.clientsMax / 10
-        census.step(connections, counters, scheduler.waits, isCrowded: isCrowded, nowMilliseconds: now)
+        census.step(connections, counters, scheduler.waits, isCrowded: isCrowded, now: now)
     }
 
     private func sizeBuffers() {
@@ -171,13 +171,13 @@ final class ClientSockets {
         node.memory.uncountedClientBytes.store(min(3 * bytes, usualBytes), ordering: .relaxed)
     }
 
-    private func closeIdle(now: Int64) {
+    private func closeIdle(now: MonotonicTime) {
         let oldest = now - Int64(limits.idleSecondsMax) * 1000
         for case let connection? in connections.slots {
             guard !connection.pointee.isSuspended, !connection.pointee.isAwaitingSync,
                 !connection.session.pointee.spread.isHosted,
                 !connection.session.pointee.isMonitor, !connection.session.pointee.isSubscribed,
-                connection.pointee.lastActiveMilliseconds < oldest
+                connection.pointee.lastActive < oldest
             else { continue }
             scheduler.closeLater(connection)
         }

@@ -28,7 +28,7 @@ struct ClientWarnings {
     mutating func noteRefused(_ reason: StaticString, address: String, clientsMax: Int, isFinding: Bool = true) {
         let failure = ConnectionFailure(reason: "\(reason)", address: address)
         if isFinding { health.activity.withLock { $0.open.refusals.add(failure) } }
-        guard let suppressed = refusals.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        guard let suppressed = refusals.note(now: SystemClock.monotonicTime) else { return }
         logger.warning(
             "connection refused",
             [
@@ -38,8 +38,8 @@ struct ClientWarnings {
             ])
     }
 
-    mutating func tick(nowMilliseconds: Int64) {
-        let refused = refusals.due(nowMilliseconds: nowMilliseconds)
+    mutating func tick(now: MonotonicTime) {
+        let refused = refusals.due(now: now)
         guard refused > 0 else { return }
         logger.warning(
             "more connections refused", ["count": .number(refused), "hint": "see the last refusal for the reason"])
@@ -54,7 +54,7 @@ struct ClientWarnings {
             let failure = ConnectionFailure(reason: "\(reason) (\(limit.name))", address: connection.pointee.address)
             health.activity.withLock { $0.open.droppedClients.add(failure) }
         }
-        guard let suppressed = closed.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        guard let suppressed = closed.note(now: SystemClock.monotonicTime) else { return }
         logger.warning(
             "client closed: \(reason); check that client, or raise the limit",
             [
@@ -70,7 +70,7 @@ struct ClientWarnings {
     }
 
     mutating func noteClosedBeforeLogin(_ connection: UnsafeMutablePointer<ClientConnection>, reason: String) {
-        guard let suppressed = logins.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        guard let suppressed = logins.note(now: SystemClock.monotonicTime) else { return }
         logger.warning(
             "client closed before it logged in: check its password, or block its address if it is unknown",
             [
@@ -80,7 +80,7 @@ struct ClientWarnings {
     }
 
     mutating func noteFailedHandshake(_ reason: String, address: String) {
-        guard let suppressed = handshakes.note(nowMilliseconds: SystemClock.monotonicMilliseconds) else { return }
+        guard let suppressed = handshakes.note(now: SystemClock.monotonicTime) else { return }
         logger.warning(
             "TLS handshake failed",
             [
@@ -91,7 +91,7 @@ struct ClientWarnings {
 
     mutating func notePassword(from connection: UnsafeMutablePointer<ClientConnection>) {
         guard !connection.session.pointee.isEncrypted, !connection.session.pointee.isLocal,
-            plainPasswords.note(nowMilliseconds: SystemClock.monotonicMilliseconds) != nil
+            plainPasswords.note(now: SystemClock.monotonicTime) != nil
         else { return }
         logger.warning(
             "a remote client sent a password without TLS, so it can be read on the network: use tls-port",
@@ -102,7 +102,7 @@ struct ClientWarnings {
         let refused = node.memory.writesRefused.load(ordering: .relaxed)
         // Only a new refusal is logged: after the limiter's pause, the memory may have been freed.
         guard exchange(&writesRefused.checked, with: refused) != refused,
-            fullMemory.note(nowMilliseconds: SystemClock.monotonicMilliseconds) != nil
+            fullMemory.note(now: SystemClock.monotonicTime) != nil
         else { return }
         logger.warning(
             "memory is full, writes are refused: raise maxmemory, choose a maxmemory-policy, or delete keys",

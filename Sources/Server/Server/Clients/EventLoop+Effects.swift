@@ -140,8 +140,8 @@ extension EventLoop {
         isRepeated: Bool = false
     ) -> Route {
         var loop = LoopConditions()
-        reservations.describe(in: &loop, overdueSinceMilliseconds: steadyMilliseconds - Int64(limits.busyMilliseconds))
-        loop.pause = shared.pause(steadyMilliseconds)
+        reservations.describe(in: &loop, overdueSince: monotonicTime - Int64(limits.busyMilliseconds))
+        loop.pause = shared.pause(monotonicTime)
         // The tools watch a node through A2.RELAY, also while its clients are paused.
         if loop.pause != .off, connection.pointee.hosted?.session.isRelayed == true { loop.pause = .off }
         loop.waitsForDisk = waitsForDisk
@@ -174,10 +174,10 @@ extension EventLoop {
     /// Whether a read may repeat its requests to the keyspaces. The catalog can change during every round, so the
     /// repeats get half of the command's deadline. The first and the last round share the other half.
     private func mayAskKeyspacesAgain(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
-        if connection.pointee.askedAgainSinceMilliseconds == 0 {
-            connection.pointee.askedAgainSinceMilliseconds = steadyMilliseconds
+        if connection.pointee.askedAgainSince == .zero {
+            connection.pointee.askedAgainSince = monotonicTime
         }
-        return steadyMilliseconds - connection.pointee.askedAgainSinceMilliseconds < node.remoteReplyMillisecondsMax / 2
+        return monotonicTime - connection.pointee.askedAgainSince < node.remoteReplyMillisecondsMax / 2
     }
 
     /// Returns nil if the write may run, else a wait or a rejection. Waiting is worthwhile, because other large
@@ -185,12 +185,12 @@ extension EventLoop {
     private func admitLargeWrite(bytes: Int, _ connection: UnsafeMutablePointer<ClientConnection>, mayWait: Bool)
         -> Route?
     {
-        let firstTry = connection.pointee.lacksMemorySinceMilliseconds.take()
-        let since = firstTry ?? steadyMilliseconds
+        let firstTry = connection.pointee.lacksMemorySince.take()
+        let since = firstTry ?? monotonicTime
         guard let refusal = executor.refusal(ofLargeWrite: bytes, evicts: firstTry == nil) else { return nil }
         guard refusal.isLackOfMemory else { return .reject(refusal) }
-        if mayWait, !scheduler.isStopping, steadyMilliseconds - since < MemoryGrant.waitMillisecondsMax {
-            connection.pointee.lacksMemorySinceMilliseconds = since
+        if mayWait, !scheduler.isStopping, monotonicTime - since < MemoryGrant.waitMillisecondsMax {
+            connection.pointee.lacksMemorySince = since
             return .wait(.node)
         }
         node.memory.countRefusedWrite()

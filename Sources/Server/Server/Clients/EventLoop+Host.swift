@@ -20,7 +20,7 @@ extension EventLoop {
         case .clientKill(let filter, let repliesCount): ask(.kill(filter, repliesCount: repliesCount), connection)
         case .clientUnblock(let id, let withError): ask(.unblock(id: id, withError: withError), connection)
         case .clientPause(let milliseconds, let writesOnly):
-            let (until, overflow) = steadyMilliseconds.addingReportingOverflow(milliseconds)
+            let (until, overflow) = monotonicTime.milliseconds.addingReportingOverflow(milliseconds)
             // A shorter pause does not shorten a longer one, as in Redis.
             shared.pausesWritesOnly.store(writesOnly, ordering: .relaxed)
             _ = shared.pausedUntil.max(overflow ? .max : until, ordering: .releasing)
@@ -35,17 +35,17 @@ extension EventLoop {
         case .stopListening: stopListening(connection)
         case .subscribe(let request): subscribers.apply(request, connection)
         case .sleep(let milliseconds):
-            let until = steadyMilliseconds + Int64(milliseconds)
-            scheduler.suspend(connection, for: .timer, untilMilliseconds: until)
+            let until = monotonicTime + Int64(milliseconds)
+            scheduler.suspend(connection, for: .timer, until: until)
         case .waitForPeers(let request): wait(request, connection)
         case .awaitVisibility(let wait):
-            poll(wait, untilMilliseconds: steadyMilliseconds + wait.timeoutMilliseconds, connection)
+            poll(wait, until: monotonicTime + wait.timeoutMilliseconds, connection)
         case .peers(let request) where request.repliesWhenDone:
             shared.peers.mailbox.post(.request(request, reply: reserveReply(connection)))
         case .peers(let request):
             shared.peers.mailbox.post(.request(request))
             reply.pointee.ok()
-        case .invite(let invitation): shared.invite(invitation, from: connection, nowMilliseconds: steadyMilliseconds)
+        case .invite(let invitation): shared.invite(invitation, from: connection, now: monotonicTime)
         case .redeem(let digest, let key):
             shared.redeem(secretDigest: digest, key: key, from: connection, reply: reserveReply(connection))
         case .files(let request): request.answer(on: node, log: shared.log, reserveReply(connection))
@@ -117,7 +117,7 @@ extension EventLoop {
                 resume(connection)
             case .logDurable: break  // Checked at the end of every loop iteration.
             case .reserve(let partitions, let reserver):
-                reservations.note(partitions, by: reserver.holder, on: node, nowMilliseconds: steadyMilliseconds)
+                reservations.note(partitions, by: reserver.holder, on: node, now: monotonicTime)
                 executor.keepOut(of: reservations.partitions)
                 reserver.acknowledge()
                 scheduler.areWalksHeld = false

@@ -1,5 +1,6 @@
 /// Clients that wait for a peer's quota tokens, and replies that wait until their spending is durable.
 import A2Backlog
+import A2Base
 import A2Commands
 import A2Execution
 import A2Keyspace
@@ -9,13 +10,13 @@ import Synchronization
 
 extension EventLoop {
     func awaitTokens(_ wait: TokenWait, command: Transaction, connection: UnsafeMutablePointer<ClientConnection>) {
-        let until = steadyMilliseconds + wait.milliseconds
-        let suspension = Suspension.tokens(command, changeCount: wait.changeCount, untilMilliseconds: until)
-        scheduler.suspend(connection, for: suspension, untilMilliseconds: until)
+        let until = monotonicTime + wait.milliseconds
+        let suspension = Suspension.tokens(command, changeCount: wait.changeCount, until: until)
+        scheduler.suspend(connection, for: suspension, until: until)
         // Retry at once if the quotas have changed meanwhile, because the peer thread notifies this loop only of
         // changes after the client was registered as waiting.
         if node.quotas.changeCount.load(ordering: .sequentiallyConsistent) != wait.changeCount {
-            scheduler.suspend(connection, for: suspension, untilMilliseconds: steadyMilliseconds)
+            scheduler.suspend(connection, for: suspension, until: monotonicTime)
         }
     }
 
@@ -27,21 +28,21 @@ extension EventLoop {
                 "ERR the client has ended its input while it waited for tokens" as StaticString)
             return resume(connection)
         }
-        func keepWaiting(after changeCount: UInt64, reviewMilliseconds: Int64) {
+        func keepWaiting(after changeCount: UInt64, reviewAt: MonotonicTime) {
             scheduler.suspend(
-                connection, for: .tokens(kept, changeCount: changeCount, untilMilliseconds: until),
-                untilMilliseconds: reviewMilliseconds)
+                connection, for: .tokens(kept, changeCount: changeCount, until: until),
+                until: reviewAt)
         }
-        let isOver = until <= steadyMilliseconds || scheduler.isStopping
+        let isOver = until <= monotonicTime || scheduler.isStopping
         guard isOver || node.quotas.changeCount.load(ordering: .sequentiallyConsistent) != changeCount else {
-            return keepWaiting(after: changeCount, reviewMilliseconds: until)
+            return keepWaiting(after: changeCount, reviewAt: until)
         }
         kept.forEach { found, arguments in
             let command = CommandTable.shared.resolve(found, arguments)
             executor.startTiming()
             let route = route(command, arguments, connection, isRepeated: true)
             if case .wait = route {
-                return keepWaiting(after: changeCount, reviewMilliseconds: steadyMilliseconds + 5)
+                return keepWaiting(after: changeCount, reviewAt: monotonicTime + 5)
             }
             executor.context.pointee.quotas.attempt = isOver ? .last : .again
             let effect = executor.follow(
@@ -51,7 +52,7 @@ extension EventLoop {
                 noteSpending(connection)
                 return resume(connection)
             }
-            keepWaiting(after: wait.changeCount, reviewMilliseconds: max(until, steadyMilliseconds + 1))
+            keepWaiting(after: wait.changeCount, reviewAt: max(until, monotonicTime + 1))
         }
     }
 

@@ -20,7 +20,7 @@ extension EventLoop {
         case .admission: resume(connection)
         case .walk(let walk, let command): continueWalk(walk, of: command, connection)
         case .tokens: retryWaitForTokens(connection)
-        case .visibility(let wait, let until): poll(wait, untilMilliseconds: until, connection)
+        case .visibility(let wait, let until): poll(wait, until: until, connection)
         case .peers(let wait) where wait.isSatisfied(on: node):
             wait.reply(to: connection, on: node)
             resume(connection)
@@ -42,7 +42,7 @@ extension EventLoop {
             if case .timeout = interruption { connection.reply.pointee.nullArray() }
         case .peers(let wait): if case .timeout = interruption { wait.reply(to: connection, on: node) }
         case .remote(isBlocked: true):
-            routing.remote.unblock(connection.session.pointee.id, interruption, now: steadyMilliseconds)
+            routing.remote.unblock(connection.session.pointee.id, interruption, now: monotonicTime)
             return true
         default: return false
         }
@@ -58,7 +58,7 @@ extension EventLoop {
     func abandonWait(_ connection: UnsafeMutablePointer<ClientConnection>) {
         switch connection.pointee.suspension {
         case .keys(let waiter): withdraw(waiter)
-        case .remote(isBlocked: true): routing.remote.forget(connection.session.pointee.id, now: steadyMilliseconds)
+        case .remote(isBlocked: true): routing.remote.forget(connection.session.pointee.id, now: monotonicTime)
         default: return
         }
         scheduler.closeAfterReply(connection)

@@ -17,31 +17,31 @@ extension EventLoop {
     }
 
     func tick() {
-        let now = steadyMilliseconds
+        let now = monotonicTime
         upkeep.beginTick(
             at: now, unixMilliseconds: executor.context.pointee.nowMilliseconds, activity: activity,
             dataBytes: node.memory.dataBytes)
-        let pausedUntil = shared.pausedUntil.load(ordering: .relaxed)
-        if pausedUntil > 0, pausedUntil <= now {
-            _ = shared.pausedUntil.compareExchange(expected: pausedUntil, desired: 0, ordering: .relaxed)
+        let pausedUntil = MonotonicTime(milliseconds: shared.pausedUntil.load(ordering: .relaxed))
+        if pausedUntil > .zero, pausedUntil <= now {
+            _ = shared.pausedUntil.compareExchange(expected: pausedUntil.milliseconds, desired: 0, ordering: .relaxed)
         }
         shared.log?.lookAtAge(now)
         if index == 0 || acceptor.isStandingIn { shared.log?.reportSlowDisk(of: node, now) }
         if pausedUntil <= now, !holdsWrites, scheduler.isAwaited(.admissionChanged) { resumePaused() }
         reviewClients(awaiting: .peersAnswered)
-        acceptor.tick(poller, nowMilliseconds: now)
+        acceptor.tick(poller, now: now)
         if acceptor.isStandingIn { acceptor.standIn(poller) { sockets.adopt($0, $1, isInReserve: $2, poller) } }
         sockets.tick()
         finishClosing()
         if limits.sentinelPort != 0 { announceSentinelSwitch() }
-        if index == 0 { shared.keyMigrator.closeIdle(nowMilliseconds: now) }
-        counters.tickMilliseconds.store(now, ordering: .relaxed)
+        if index == 0 { shared.keyMigrator.closeIdle(now: now) }
+        counters.tickMilliseconds.store(now.milliseconds, ordering: .relaxed)
         let times = ProcessFacts.threadCPUTimes
         counters.userCPUMicroseconds.store(times.userMicroseconds, ordering: .relaxed)
         counters.systemCPUMicroseconds.store(times.systemMicroseconds, ordering: .relaxed)
         executor.publishCounters()
         executor.maintainScripts()
-        if index == 0, executor.refreshLibraries(steadyMilliseconds: now) { shared.scripts.askToExamineLibraries() }
+        if index == 0, executor.refreshLibraries(monotonicTime: now) { shared.scripts.askToExamineLibraries() }
         executor.announceFlush()
         giveBackUnreached()
         // This check evicts keys if needed, because writes to strong keys trigger no eviction themselves.

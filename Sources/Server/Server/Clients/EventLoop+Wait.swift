@@ -33,7 +33,7 @@ extension EventLoop {
     /// Checks whether the writes that A2.AWAIT waits for have arrived. Polling adds no cost to merging, and its
     /// interval grows the longer the wait lasts.
     func poll(
-        _ wait: VisibilityWait, untilMilliseconds until: Int64, _ connection: UnsafeMutablePointer<ClientConnection>
+        _ wait: VisibilityWait, until: MonotonicTime, _ connection: UnsafeMutablePointer<ClientConnection>
     ) {
         var wait = wait
         for index in wait.unconfirmed.subtracting(executor.reserved).array {
@@ -43,13 +43,13 @@ extension EventLoop {
         if wait.unconfirmed.isEmpty {
             connection.session.pointee.tokens.known.formUnion(wait.token)
             connection.reply.pointee.ok()
-        } else if steadyMilliseconds >= until || connection.pointee.hasEnded || scheduler.isStopping {
+        } else if monotonicTime >= until || connection.pointee.hasEnded || scheduler.isStopping {
             executor.refuse(VisibilityWait.timedOut, connection.reply)
         } else {
-            let pause = min(1 + (wait.timeoutMilliseconds - (until - steadyMilliseconds)) / 16, 50)
+            let pause = min(1 + (wait.timeoutMilliseconds - (until - monotonicTime)) / 16, 50)
             return scheduler.suspend(
-                connection, for: .visibility(wait, untilMilliseconds: until),
-                untilMilliseconds: min(steadyMilliseconds + pause, until))
+                connection, for: .visibility(wait, until: until),
+                until: min(monotonicTime + pause, until))
         }
         resume(connection)
     }
@@ -57,8 +57,9 @@ extension EventLoop {
     func wait(_ request: PeerWaitRequest, _ connection: UnsafeMutablePointer<ClientConnection>) {
         let wait = PeerWait(request: request, position: node.backlog.end)
         if wait.isSatisfied(on: node) { return wait.reply(to: connection, on: node) }
-        let until = request.timeoutMilliseconds == 0 ? .max : steadyMilliseconds + Int64(request.timeoutMilliseconds)
-        scheduler.suspend(connection, for: .peers(wait), untilMilliseconds: until)
+        let until =
+            request.timeoutMilliseconds == 0 ? .distantFuture : monotonicTime + Int64(request.timeoutMilliseconds)
+        scheduler.suspend(connection, for: .peers(wait), until: until)
         // Wakes the peer thread, because the peers acknowledge at once only if it asks them to.
         shared.peers.wakeUp.signal()
         // Check again, because the peer thread does not report acknowledgements from before the client began waiting.

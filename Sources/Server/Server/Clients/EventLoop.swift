@@ -47,8 +47,8 @@ final class EventLoop {
     /// Whether memory pressure is the only reason for `holdsWrites`. Eviction then continues.
     private var awaitsOnlyMemory = false
     let hasTier: Bool
-    /// The end of the `WriteThrottle` pause that this loop last saw; `.max` if there is none.
-    private var throttledUntilMilliseconds = Int64.max
+    /// The end of the `WriteThrottle` pause that this loop last saw; `.distantFuture` if there is none.
+    private var throttledUntil = MonotonicTime.distantFuture
     var reservations = Reservations()
     var upkeep: Upkeep
     var eviction: ClientEviction
@@ -92,7 +92,7 @@ final class EventLoop {
     }
 
     @inline(__always)
-    var steadyMilliseconds: Int64 { scheduler.nowMilliseconds }
+    var monotonicTime: MonotonicTime { scheduler.now }
     @inline(__always)
     var spread: PlacementFollower { routing.spread }
 
@@ -105,7 +105,7 @@ final class EventLoop {
             readClock()
             scheduler.waits.beginTurn()
             lookAtLog()
-            if throttledUntilMilliseconds <= steadyMilliseconds { endThrottling() }
+            if throttledUntil <= monotonicTime { endThrottling() }
             if spread.beginTurn() { adoptPlacement() }
             // Send the replies that another thread's sync has made durable, before this turn writes more.
             if !scheduler.awaitingSync.isEmpty { sockets.sendSyncedReplies() }
@@ -143,7 +143,7 @@ final class EventLoop {
             if !scheduler.closing.isEmpty { finishClosing() }
             if !sockets.logins.isEmpty { sockets.closeExcessLogins() }
             if !scheduler.closing.isEmpty { finishClosing() }
-            if steadyMilliseconds >= upkeep.nextTickMilliseconds { tick() }
+            if monotonicTime >= upkeep.nextTick { tick() }
             if !sockets.uploads.isEmpty { sockets.continueUploads() }
             if upkeep.isBehind { upkeep.runSlice(&executor, mayEvict: mayEvict) }
             ringForListeners()
@@ -177,9 +177,9 @@ final class EventLoop {
     /// Determines whether this turn may write, and whether its replies wait for the disk.
     @inline(__always)
     func lookAtLog() {
-        let until = node.cluster.throttledUntilMilliseconds.load(ordering: .relaxed)
-        holdsWrites = until > steadyMilliseconds
-        if holdsWrites { throttledUntilMilliseconds = until }
+        let until = MonotonicTime(milliseconds: node.cluster.throttledUntilMilliseconds.load(ordering: .relaxed))
+        holdsWrites = until > monotonicTime
+        if holdsWrites { throttledUntil = until }
         if let log = shared.log {
             if hasTier, node.memory.awaitsTier || node.memory.awaitsSettling { holdsWrites = true }
             sockets.syncsBeforeReply = log.buffer.isSynchronous.load(ordering: .relaxed)
@@ -191,26 +191,26 @@ final class EventLoop {
         if awaitsOnlyMemory { holdsWrites = true }
     }
 
-    private var mayEvict: Bool { takesWrites || awaitsOnlyMemory && shared.pause(steadyMilliseconds) == .off }
+    private var mayEvict: Bool { takesWrites || awaitsOnlyMemory && shared.pause(monotonicTime) == .off }
 
     /// Why a command was not admitted at once.
     var causeOfHold: WaitCause {
-        if shared.pause(steadyMilliseconds) != .off { return .pause }
-        if holdsWrites { return throttledUntilMilliseconds == .max && !awaitsOnlyMemory ? .disk : .throttle }
+        if shared.pause(monotonicTime) != .off { return .pause }
+        if holdsWrites { return throttledUntil == .distantFuture && !awaitsOnlyMemory ? .disk : .throttle }
         return reservations.isEmpty ? .held : .script
     }
 
     private func endThrottling() {
-        throttledUntilMilliseconds = .max
+        throttledUntil = .distantFuture
         resumePaused()
     }
 
     /// The poll timeout: zero while there is work, which the tick may have left; else until the next tick or deadline.
     private var waitMilliseconds: Int {
         if scheduler.hasWork || upkeep.isBehind || node.clientEvents.hasEvents(for: index) { return 0 }
-        var next = min(upkeep.nextTickMilliseconds, scheduler.nextDeadlineMilliseconds, throttledUntilMilliseconds)
-        if !sockets.strangers.isEmpty { next = min(next, sockets.strangers.dueMilliseconds) }
-        return max(Int((routing.isInUse ? min(next, routing.nextMilliseconds) : next) - steadyMilliseconds), 0)
+        var next = min(upkeep.nextTick, scheduler.nextDeadline, throttledUntil)
+        if !sockets.strangers.isEmpty { next = min(next, sockets.strangers.due) }
+        return max(Int((routing.isInUse ? min(next, routing.nextDue) : next) - monotonicTime), 0)
     }
 
     @inline(__always)
@@ -220,7 +220,7 @@ final class EventLoop {
         let context = executor.context
         context.pointee.nowMilliseconds = now
         context.pointee.access.seconds = UInt32(truncatingIfNeeded: now / 1000)
-        scheduler.nowMilliseconds = monotonic.milliseconds
+        scheduler.now = monotonic
     }
 
     private func takeEvents(count: Int, in transfers: TransferBatch) {
@@ -267,7 +267,7 @@ final class EventLoop {
     private func continueLeftovers() {
         let (drained, unread, unsent) = scheduler.takeLeftovers()
         for connection in drained.compactMap({ connections[$0] }) {
-            if routing.remote.resume(connection.session.pointee.id, now: steadyMilliseconds) {
+            if routing.remote.resume(connection.session.pointee.id, now: monotonicTime) {
                 scheduler.makeReady(connection)
             } else {
                 scheduler.closeLater(connection)
@@ -378,7 +378,7 @@ final class EventLoop {
         connection.pointee.clientProtocol?.close()
         stopListening(connection)
         if case .keys(let waiter) = connection.pointee.suspension { withdraw(waiter) }
-        routing.remote.forget(connection.session.pointee.id, now: steadyMilliseconds)
+        routing.remote.forget(connection.session.pointee.id, now: monotonicTime)
         sockets.remove(connection, poller)
     }
 }

@@ -12,7 +12,7 @@ final class KeyMigrator: Sendable {
     /// Only the thread that has removed it from `idle` uses the connection.
     private struct Idle: @unchecked Sendable {
         let connection: Connection
-        let sinceMilliseconds: Int64
+        let since: MonotonicTime
     }
 
     private let idle = Guarded<[Idle]>([])
@@ -28,8 +28,8 @@ final class KeyMigrator: Sendable {
 
     var idleCount: Int { idle.withLock { $0.count } }
 
-    func closeIdle(nowMilliseconds now: Int64) {
-        idle.withLock { $0.removeAll { now - $0.sinceMilliseconds > Self.idleMillisecondsMax } }
+    func closeIdle(now: MonotonicTime) {
+        idle.withLock { $0.removeAll { now - $0.since > Self.idleMillisecondsMax } }
     }
 
     func start(
@@ -77,14 +77,14 @@ final class KeyMigrator: Sendable {
             try connection.flush()
             for var key in request.keys {
                 let patience = Int64(request.timeoutMilliseconds + bytes / Self.bytesPerMillisecond)
-                if let error = try connection.next(before: SystemClock.monotonicMilliseconds + patience).errorText {
+                if let error = try connection.next(before: SystemClock.monotonicTime + patience).errorText {
                     note("ERR Target instance replied with error: \(error)")
                 } else {
                     key.command = []
                     outcome.keys.append(key)
                 }
             }
-            let kept = Idle(connection: connection, sinceMilliseconds: SystemClock.monotonicMilliseconds)
+            let kept = Idle(connection: connection, since: SystemClock.monotonicTime)
             idle.withLock { $0 = $0.suffix(Self.idleMax - 1) + [kept] }
         } catch {
             switch error {

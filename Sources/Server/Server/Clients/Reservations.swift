@@ -18,28 +18,28 @@ struct Reservations {
     private var ofScripts: PartitionSet?
     private var ofPeers: PartitionSet?
     /// When the script thread started its current command; nil while it runs none.
-    private var scriptSinceMilliseconds: Int64?
+    private var scriptSince: MonotonicTime?
     private var copiedKeys: Set<[UInt8]> = []
 
-    var isEmpty: Bool { scriptSinceMilliseconds == nil && ofPeers == nil }
+    var isEmpty: Bool { scriptSince == nil && ofPeers == nil }
     var partitions: PartitionSet { (ofScripts ?? PartitionSet()).union(ofPeers ?? PartitionSet()) }
 
-    func describe(in loop: inout LoopConditions, overdueSinceMilliseconds: Int64) {
+    func describe(in loop: inout LoopConditions, overdueSince: MonotonicTime) {
         if isEmpty { return }
         loop.reserved = partitions
         loop.copiedKeys = copiedKeys
-        loop.isScriptOverdue = (scriptSinceMilliseconds ?? .max) <= overdueSinceMilliseconds
+        loop.isScriptOverdue = (scriptSince ?? .distantFuture) <= overdueSince
     }
 
     /// Records the holder's reservation. `partitions` is nil when the holder has released them.
-    mutating func note(_ partitions: PartitionSet?, by holder: Holder, on node: Node, nowMilliseconds: Int64) {
+    mutating func note(_ partitions: PartitionSet?, by holder: Holder, on node: Node, now: MonotonicTime) {
         copiedKeys = node.scripts.copiedKeys.withLock { $0 }
         guard holder == .scriptThread else {
             ofPeers = partitions
             return
         }
         ofScripts = partitions
-        scriptSinceMilliseconds = partitions == nil ? nil : scriptSinceMilliseconds ?? nowMilliseconds
+        scriptSince = partitions == nil ? nil : scriptSince ?? now
     }
 }
 
@@ -60,8 +60,8 @@ final class PartitionReserver: Sendable {
     func reserve(_ partitions: PartitionSet?, at mailboxes: [Mailbox<LoopMessage>], patienceMilliseconds: Int = -1) {
         awaited.add(mailboxes.count, ordering: .relaxed)
         for mailbox in mailboxes { mailbox.post(.reserve(partitions, self)) }
-        let end = patienceMilliseconds < 0 ? .max : SystemClock.monotonicMilliseconds + Int64(patienceMilliseconds)
-        while awaited.load(ordering: .acquiring) > 0, SystemClock.monotonicMilliseconds < end {
+        let end = patienceMilliseconds < 0 ? .distantFuture : SystemClock.monotonicTime + Int64(patienceMilliseconds)
+        while awaited.load(ordering: .acquiring) > 0, SystemClock.monotonicTime < end {
             wakeUp.wait(timeoutMilliseconds: patienceMilliseconds)
             wakeUp.clear()
         }

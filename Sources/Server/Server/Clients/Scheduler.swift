@@ -8,7 +8,7 @@ import Synchronization
 
 final class Scheduler {
     /// The monotonic clock, read once per turn, for all timeouts. Stamps and expiry use the executor's wall clock.
-    var nowMilliseconds: Int64 = 0
+    var now: MonotonicTime = .zero
     /// The loop answers what has arrived, and accepts nothing more.
     var isStopping = false
     /// No scan in progress can advance, as while writes are held.
@@ -171,11 +171,11 @@ final class Scheduler {
     /// Suspends the connection, with a deadline if one is given. This replaces an earlier suspension and its deadline.
     func suspend(
         _ connection: UnsafeMutablePointer<ClientConnection>, for suspension: Suspension,
-        untilMilliseconds: Int64 = .max
+        until: MonotonicTime = .distantFuture
     ) {
         waits.noteDelay(of: connection, cause: suspension.cause)
         change(connection, to: suspension)
-        if untilMilliseconds < .max { deadlines.insert(connection, milliseconds: untilMilliseconds) }
+        if until < .distantFuture { deadlines.insert(connection, time: until) }
     }
 
     func endSuspension(of connection: UnsafeMutablePointer<ClientConnection>) { change(connection, to: nil) }
@@ -203,12 +203,12 @@ final class Scheduler {
     func isAwaited(_ trigger: Suspension.Trigger) -> Bool { !waiting[trigger.rawValue].isEmpty }
 
     @inline(__always)
-    var nextDeadlineMilliseconds: Int64 { deadlines.entries.first?.milliseconds ?? .max }
+    var nextDeadline: MonotonicTime { deadlines.entries.first?.time ?? .distantFuture }
 
     /// Removes the earliest deadline if it has passed, and returns its connection, which stays suspended.
     @inline(__always)
     func takeOverdue() -> UnsafeMutablePointer<ClientConnection>? {
-        guard let first = deadlines.entries.first, first.milliseconds <= nowMilliseconds else { return nil }
+        guard let first = deadlines.entries.first, first.time <= now else { return nil }
         deadlines.remove(first.connection)
         return first.connection
     }
@@ -216,11 +216,11 @@ final class Scheduler {
 
 /// A binary heap, earliest first, because ten thousand clients may be blocked. Each connection knows its position.
 private struct DeadlineHeap {
-    private(set) var entries: [(milliseconds: Int64, connection: UnsafeMutablePointer<ClientConnection>)] = []
+    private(set) var entries: [(time: MonotonicTime, connection: UnsafeMutablePointer<ClientConnection>)] = []
 
-    mutating func insert(_ connection: UnsafeMutablePointer<ClientConnection>, milliseconds: Int64) {
+    mutating func insert(_ connection: UnsafeMutablePointer<ClientConnection>, time: MonotonicTime) {
         connection.pointee.deadlinePosition = entries.count
-        entries.append((milliseconds, connection))
+        entries.append((time, connection))
         restoreOrder(from: entries.count - 1)
     }
 
@@ -235,13 +235,13 @@ private struct DeadlineHeap {
 
     private mutating func restoreOrder(from start: Int) {
         var position = start
-        while position > 0, entries[(position - 1) / 2].milliseconds > entries[position].milliseconds {
+        while position > 0, entries[(position - 1) / 2].time > entries[position].time {
             swap(position, (position - 1) / 2)
             position = (position - 1) / 2
         }
         while case var child = 2 * position + 1, child < entries.count {
-            if child + 1 < entries.count, entries[child + 1].milliseconds < entries[child].milliseconds { child += 1 }
-            if entries[position].milliseconds <= entries[child].milliseconds { return }
+            if child + 1 < entries.count, entries[child + 1].time < entries[child].time { child += 1 }
+            if entries[position].time <= entries[child].time { return }
             swap(position, child)
             position = child
         }

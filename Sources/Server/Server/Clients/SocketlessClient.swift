@@ -1,5 +1,6 @@
 /// A client without a socket, for a gRPC call or a client of another node. The loop admits, limits and suspends it as
 /// any other.
+import A2Base
 import A2NodeState
 import A2RESP
 import Synchronization
@@ -11,8 +12,7 @@ class SocketlessClient {
     let connection: UnsafeMutablePointer<ClientConnection>
     private(set) var isClosed = false
 
-    init(libraryName: String, address: String, localAddress: String = "", shared: ProcessState, nowMilliseconds: Int64)
-    {
+    init(libraryName: String, address: String, localAddress: String = "", shared: ProcessState, now: MonotonicTime) {
         output.initialize(to: ReplyWriter(capacity: 16))
         var session = Session(id: shared.nextClient.add(1, ordering: .relaxed).oldValue, isAuthenticated: false)
         session.address = Array(address.utf8)
@@ -21,7 +21,7 @@ class SocketlessClient {
         connection = UnsafeMutablePointer(
             allocating: ClientConnection(
                 descriptor: ClientConnection.noSocket, session: session, address: address, localAddress: localAddress,
-                nowMilliseconds: nowMilliseconds))
+                now: now))
     }
 
     deinit {
@@ -33,8 +33,8 @@ class SocketlessClient {
     final var isOpen: Bool { !isClosed && !connection.pointee.closesAfterReply }
     final var inputBytesMax: Int { 0 }
 
-    final func tick(at nowMilliseconds: Int64) {}
-    final func hasTimedOut(at nowMilliseconds: Int64) -> Bool { false }
+    final func tick(at now: MonotonicTime) {}
+    final func hasTimedOut(at now: MonotonicTime) -> Bool { false }
 
     func close() { isClosed = true }
 }

@@ -2,6 +2,7 @@
 ///
 /// `Scheduler.suspend` begins a wait, with an optional deadline. `EventLoop.resume` ends it, and `EventLoop.cancelWait`
 /// ends it early. A new reason is a case with its traits, and the loop derives the rest from these.
+import A2Base
 import A2Commands
 import A2Execution
 import A2NodeState
@@ -25,9 +26,9 @@ enum Suspension {
     /// WAIT or WAITAOF: too few peers have acknowledged the earlier writes, or these are not on disk yet.
     case peers(PeerWait)
     /// A2.AWAIT: writes of other nodes have not arrived.
-    case visibility(VisibilityWait, untilMilliseconds: Int64)
+    case visibility(VisibilityWait, until: MonotonicTime)
     /// A peer has been asked for tokens of a quota.
-    case tokens(Transaction, changeCount: UInt64, untilMilliseconds: Int64)
+    case tokens(Transaction, changeCount: UInt64, until: MonotonicTime)
     /// The peer thread has a `QuorumRequest` of the client.
     case quorum(hasWritten: Bool)
     /// The client waits for a batch of commands that the `RemoteSession` has forwarded.

@@ -10,7 +10,7 @@ import A2NodeState
 import A2OS
 
 struct Upkeep {
-    private(set) var nextTickMilliseconds: Int64 = 0
+    private(set) var nextTick: MonotonicTime = .zero
     /// Work is left from the last tick. The loop continues it between turns, until the tick's budget is used up.
     private(set) var isBehind = false
     private let loopIndex: Int
@@ -50,10 +50,10 @@ struct Upkeep {
 
     /// `activity` changes with each request and each frame. Growth of `dataBytes` counts as activity too, because a
     /// state transfer involves neither.
-    mutating func beginTick(at nowMilliseconds: Int64, unixMilliseconds: Int64, activity: UInt64, dataBytes: Int) {
+    mutating func beginTick(at now: MonotonicTime, unixMilliseconds: Int64, activity: UInt64, dataBytes: Int) {
         let hasGrown = exchange(&self.dataBytes, with: dataBytes) < dataBytes
         idleTickCount = exchange(&self.activity, with: activity) == activity && !hasGrown ? idleTickCount + 1 : 0
-        nextTickMilliseconds = nowMilliseconds + Self.tickMilliseconds
+        nextTick = now + Self.tickMilliseconds
         spentMicroseconds = 0
         isBehind = true
         isEvicting = true

@@ -37,7 +37,7 @@ final class CallRunner: SocketlessClient, ClientProtocol {
         node = shared.node
         super.init(
             libraryName: "grpc", address: model.pointee.address, localAddress: model.pointee.localAddress,
-            shared: shared, nowMilliseconds: scheduler.nowMilliseconds)
+            shared: shared, now: scheduler.now)
         connection.session.pointee.isEncrypted = model.session.pointee.isEncrypted
         connection.pointee.speak(self)
     }
@@ -58,7 +58,7 @@ final class CallRunner: SocketlessClient, ClientProtocol {
             client.session.pointee.logIn(as: user)
         }
         client.session.pointee.strong.readMode = readMode
-        client.pointee.lastActiveMilliseconds = scheduler.nowMilliseconds
+        client.pointee.lastActive = scheduler.now
         self.commands = commands
         repliesAwaited = commands.count
         isStarting = true

@@ -6,7 +6,7 @@ final class GRPCCall: HTTP2Stream {
     enum Stage {
         case readsHead
         case awaitsRequest(MethodReference)
-        case awaitsStart(MethodReference, atMilliseconds: Int64)
+        case awaitsStart(MethodReference, at: MonotonicTime)
         case runs(MethodReference)
         /// The status has been submitted, or the stream is gone. Further input is dropped.
         case ended
@@ -23,7 +23,7 @@ final class GRPCCall: HTTP2Stream {
     var runner: CallRunner?
     /// The call's password has been accepted, so it may hold more memory.
     var isAuthenticated = false
-    var deadlineMilliseconds = Int64.max
+    var deadline = MonotonicTime.distantFuture
     /// The call is in the connection's list of calls to advance.
     var isDue = false
     /// The call's share of the connection's totals.
@@ -89,7 +89,7 @@ final class GRPCCall: HTTP2Stream {
         assert(hasEnded && runner == nil && !isDue && counted.requestBytes == 0, "a call is reused before its end")
         stage = .readsHead
         isAuthenticated = false
-        deadlineMilliseconds = .max
+        deadline = .distantFuture
         hasInputEnded = false
     }
 

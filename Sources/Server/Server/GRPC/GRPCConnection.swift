@@ -108,33 +108,33 @@ final class GRPCConnection: ProtocolDriver {
     }
 
     /// Ends the calls whose deadline has passed, starts delayed steps, and sheds an idle runner and spare streams.
-    func tick(at nowMilliseconds: Int64) {
+    func tick(at now: MonotonicTime) {
         for case let call as GRPCCall in session.streams {
             // A health watch that waits for its next step still counts as use of the connection.
-            if case .awaitsStart(let method, let start) = call.stage, method.isPublic, start > nowMilliseconds {
-                anonymousState.notePublicService(atMilliseconds: nowMilliseconds)
+            if case .awaitsStart(let method, let start) = call.stage, method.isPublic, start > now {
+                anonymousState.notePublicService(at: now)
             }
-            if call.deadlineMilliseconds <= nowMilliseconds {
+            if call.deadline <= now {
                 expire(call)
                 scheduler.makeReady(connection)
-            } else if case .awaitsStart(_, let start) = call.stage, start <= nowMilliseconds,
+            } else if case .awaitsStart(_, let start) = call.stage, start <= now,
                 let plan = call.plan, plan.delayMilliseconds > 0
             {
                 wake(call)
             }
         }
         if idleRunners.count < runners.count {
-            connection.pointee.lastActiveMilliseconds = nowMilliseconds
+            connection.pointee.lastActive = now
             // A runner is busy, as with a health check or a password check. That delay is the server's, so the client
             // is not idle.
-            anonymousState.notePublicService(atMilliseconds: nowMilliseconds)
+            anonymousState.notePublicService(at: now)
         }
         if idleRunners.count > 1 { idleRunners.removeFirst().retire() }
         session.releaseSpareStreams()
     }
 
-    func hasTimedOut(at nowMilliseconds: Int64) -> Bool {
-        !session.isEstablished && nowMilliseconds - connection.pointee.createdMilliseconds > Self.prefaceMillisecondsMax
+    func hasTimedOut(at now: MonotonicTime) -> Bool {
+        !session.isEstablished && now - connection.pointee.createdAt > Self.prefaceMillisecondsMax
     }
 
     func close() {
@@ -150,7 +150,7 @@ final class GRPCConnection: ProtocolDriver {
         }
         do { call.stage = .awaitsRequest(try call.head.resolve()) } catch { return finish(call, error) }
         if let timeout = call.head.timeoutMilliseconds {
-            call.deadlineMilliseconds = scheduler.nowMilliseconds + timeout
+            call.deadline = scheduler.now + timeout
         }
         noteInput(of: call)
     }
@@ -210,7 +210,7 @@ final class GRPCConnection: ProtocolDriver {
     }
 
     private func expire(_ call: GRPCCall) {
-        call.deadlineMilliseconds = .max
+        call.deadline = .distantFuture
         // Reset the stream, because trailers would be queued behind the response data that the client has not read.
         if !call.outgoing.isEmpty { session.reset(call) }
         if !call.hasEnded { finish(call, CallStatus(.deadlineExceeded, "the deadline has passed")) }
@@ -243,7 +243,7 @@ final class GRPCConnection: ProtocolDriver {
     private func step(_ call: GRPCCall, _ execute: Execute) throws(CallStatus) -> Bool {
         if let runner = call.runner { return try collect(call, runner) }
         guard let method = call.method else { return false }
-        guard call.deadlineMilliseconds > scheduler.nowMilliseconds else {
+        guard call.deadline > scheduler.now else {
             expire(call)
             return false
         }
@@ -252,11 +252,11 @@ final class GRPCConnection: ProtocolDriver {
         }
         if case .awaitsRequest = call.stage { try readRequest(of: call, method) }
         // A stream's next step waits until the client has taken the last one.
-        guard case .awaitsStart(_, let start) = call.stage, start <= scheduler.nowMilliseconds, call.outgoing.isEmpty,
+        guard case .awaitsStart(_, let start) = call.stage, start <= scheduler.now, call.outgoing.isEmpty,
             let plan = call.plan
         else { return false }
         guard memory.responseBytes < backlogBytesMax, let runner = idleRunner() else { return wait(call) }
-        if method.isPublic { anonymousState.notePublicService(atMilliseconds: scheduler.nowMilliseconds) }
+        if method.isPublic { anonymousState.notePublicService(at: scheduler.now) }
         call.stage = .runs(method)
         runner.start(
             plan.commands, as: user, readMode: plan.allowsStaleReads ? staleReadMode : .consistent, execute: execute)
@@ -297,7 +297,7 @@ final class GRPCConnection: ProtocolDriver {
         if call.requestBytes > bytesMax, plan.commands.hasWord(longerThan: bytesMax) {
             throw CallStatus(.resourceExhausted, "an argument exceeds proto-max-bulk-len")
         }
-        call.stage = .awaitsStart(method, atMilliseconds: 0)
+        call.stage = .awaitsStart(method, at: .zero)
         call.plan = plan
     }
 
@@ -328,7 +328,7 @@ final class GRPCConnection: ProtocolDriver {
         try checkResponse(of: call)
         if let next {
             call.plan = next
-            call.stage = .awaitsStart(method, atMilliseconds: scheduler.nowMilliseconds + next.delayMilliseconds)
+            call.stage = .awaitsStart(method, at: scheduler.now + next.delayMilliseconds)
         } else if method.shape == .streamsBoth {
             call.stage = .awaitsRequest(method)
             call.plan = nil

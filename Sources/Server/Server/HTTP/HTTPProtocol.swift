@@ -39,7 +39,7 @@ final class HTTPProtocol: ClientProtocol {
     /// The size of `output` at the last `noteSending`, which detects from a change that the client is reading.
     private var unsentBytes = 0
     /// On the monotonic clock.
-    private var deadlineMilliseconds = SystemClock.monotonicMilliseconds + HTTPProtocol.requestMillisecondsMax
+    private var deadline = SystemClock.monotonicTime + HTTPProtocol.requestMillisecondsMax
 
     private static let requestMillisecondsMax: Int64 = 10_000
     private static let idleMillisecondsMax: Int64 = 60_000
@@ -67,16 +67,16 @@ final class HTTPProtocol: ClientProtocol {
     var memoryBytes: Int { bodyBytes + collector.memoryBytes + output.pointee.buffer.capacity }
     var hasEnded: Bool { if case .closed = state { true } else { false } }
 
-    func hasTimedOut(at nowMilliseconds: Int64) -> Bool {
+    func hasTimedOut(at now: MonotonicTime) -> Bool {
         noteSending()
-        return deadlineMilliseconds < nowMilliseconds
+        return deadline < now
     }
 
     /// The idle timeout starts anew whenever the client has taken a part of the response.
     private func noteSending() {
         if unsentBytes == output.pointee.outputBytes { return }
         unsentBytes = output.pointee.outputBytes
-        deadlineMilliseconds = SystemClock.monotonicMilliseconds + Self.idleMillisecondsMax
+        deadline = SystemClock.monotonicTime + Self.idleMillisecondsMax
     }
 
     // MARK: requests
@@ -112,7 +112,7 @@ final class HTTPProtocol: ClientProtocol {
         if servesCommands || Gateway.isForMonitoring(head),
             let route = try? route(of: head), route.access == .anyone
         {
-            loginState.notePublicService(atMilliseconds: SystemClock.monotonicMilliseconds)
+            loginState.notePublicService(at: SystemClock.monotonicTime)
             return awaitInput(.skipsBody(remainingBytes: head.bodyBytes, route))
         }
         guard servesCommands else { return refuse(head, with: Gateway.commandsAreOff) }
@@ -140,8 +140,8 @@ final class HTTPProtocol: ClientProtocol {
     private func awaitInput(_ next: State) {
         if case .awaitsBody = next { loginState = .complete }
         state = next
-        deadlineMilliseconds = min(
-            deadlineMilliseconds, SystemClock.monotonicMilliseconds + Self.requestMillisecondsMax)
+        deadline = min(
+            deadline, SystemClock.monotonicTime + Self.requestMillisecondsMax)
     }
 
     private func run(_ request: HTTPRequest) {
@@ -173,7 +173,7 @@ final class HTTPProtocol: ClientProtocol {
     private func start(_ commands: [[[UInt8]]], _ next: State) {
         self.commands = CommandQueue(commands)
         state = next
-        deadlineMilliseconds = .max
+        deadline = .distantFuture
     }
 
     // MARK: responses

@@ -33,11 +33,11 @@ extension EventLoop {
     /// Suspends the client of a blocking command. The executor has already put the waiter into its keys' queues.
     func block(_ waiter: Waiter, _ connection: UnsafeMutablePointer<ClientConnection>) {
         blocked.count += 1
-        waiter.startMilliseconds = steadyMilliseconds
+        waiter.start = monotonicTime
         // Add one, because the current millisecond is partly over.
-        let until = steadyMilliseconds + min(waiter.timeoutMilliseconds, 1 << 60) + 1
+        let until = monotonicTime + min(waiter.timeoutMilliseconds, 1 << 60) + 1
         scheduler.suspend(
-            connection, for: .keys(waiter), untilMilliseconds: waiter.timeoutMilliseconds > 0 ? until : .max)
+            connection, for: .keys(waiter), until: waiter.timeoutMilliseconds > 0 ? until : .distantFuture)
         if connection.pointee.peerHasClosed || connection.pointee.hasEnded { abandonWait(connection) }
     }
 
@@ -77,7 +77,7 @@ extension EventLoop {
 
     /// Whether the loop may now make a write of its own, such as an eviction or the return of a popped element.
     var takesWrites: Bool {
-        !holdsWrites && shared.pause(steadyMilliseconds) == .off
+        !holdsWrites && shared.pause(monotonicTime) == .off
             && (node.admitsPlainly(.write) || node.shutGate == nil)
     }
 }

@@ -28,7 +28,7 @@ final class BackupThread {
     private let node: Node
     private let log: LogControl?
     private let logger: Logger
-    private let processStartMilliseconds: Int64
+    private let processStart: MonotonicTime
     private let dataPath: String
     private var state: BackupState?
     private var clock = BackupClock()
@@ -43,13 +43,13 @@ final class BackupThread {
     /// The value of `ClusterRecords.backupRequestField` when `writer` began.
     private var servedRequest: String?
     /// The latest attempt at a full backup: the request that was current then, and its monotonic start and end.
-    private var attempt: (request: String?, startMilliseconds: Int64, endMilliseconds: Int64) = (nil, 0, 0)
+    private var attempt: (request: String?, start: MonotonicTime, end: MonotonicTime) = (nil, .zero, .zero)
     /// The pause after `attempt`. It doubles with each attempt, until one leaves a backup that can be continued.
     private var retryPauseMilliseconds: Int64 = 0
     /// These times are monotonic.
-    private var lastFullMilliseconds: Int64 = 0
-    private var lastShipmentMilliseconds: Int64 = 0
-    private var indexMissingSinceMilliseconds: Int64?
+    private var lastFull: MonotonicTime = .zero
+    private var lastShipment: MonotonicTime = .zero
+    private var indexMissingSince: MonotonicTime?
     /// While true, no retired keyspace folder is reported as shipped: the full backup may need one that the previous
     /// backup has sent.
     private var isSendingFull = false
@@ -63,11 +63,11 @@ final class BackupThread {
     private static let retryPauseMillisecondsMin: Int64 = 2000
     private static let retryPauseMillisecondsMax: Int64 = 300_000
 
-    init(_ node: Node, log: LogControl?, logger: Logger, processStartMilliseconds: Int64) {
+    init(_ node: Node, log: LogControl?, logger: Logger, processStart: MonotonicTime) {
         self.node = node
         self.log = log
         self.logger = logger
-        self.processStartMilliseconds = processStartMilliseconds
+        self.processStart = processStart
         dataPath = node.settings.text(.dataDir)
         state = log == nil ? nil : BackupState(in: dataPath)
     }
@@ -148,8 +148,8 @@ final class BackupThread {
             return close()
         }
         guard log == nil || maySend(request: request ?? "") else { return }
-        let now = SystemClock.monotonicMilliseconds
-        records.backup.withLock { $0.sinceMilliseconds = $0.sinceMilliseconds ?? now }
+        let now = SystemClock.monotonicTime
+        records.backup.withLock { $0.since = $0.since ?? now }
         guard log != nil else { throw BackupFailure.refused("a node with --ephemeral has no files to back up") }
         // A misdated backup would claim times that it does not have.
         if SystemClock.clusterLead == nil, node[gate: .clock] != nil {
@@ -161,11 +161,11 @@ final class BackupThread {
         opened = (destination, upkeep)
         reviewLastAttempt(request: request)
         // A backup that keeps failing near its end must not occupy the network all the time.
-        let pause = max(retryPauseMilliseconds, attempt.endMilliseconds - attempt.startMilliseconds)
+        let pause = max(retryPauseMilliseconds, attempt.end - attempt.start)
         let isFullDue =
-            (writer == nil || now - lastFullMilliseconds >= milliseconds(.backupEverySeconds)
+            (writer == nil || now - lastFull >= milliseconds(.backupEverySeconds)
                 || request != servedRequest)
-            && !node.isStarting && now >= attempt.endMilliseconds + pause
+            && !node.isStarting && now >= attempt.end + pause
         // Retention comes first, because nothing else succeeds in a full store.
         let review = Result {
             try upkeep.reviewIfDue(isUrgent: isFullDue, currentID: writer?.index.id, unixMilliseconds: readClock())
@@ -186,12 +186,12 @@ final class BackupThread {
     /// Whether backups may be sent now. A copy of a cluster that was made for a test, and any node that joins it, must
     /// not send into the store of the original.
     private func maySend(request: String) -> Bool {
-        let now = SystemClock.monotonicMilliseconds
-        if opened == nil, node.memberNodes.count > 1, now - processStartMilliseconds < Self.settlingMilliseconds {
+        let now = SystemClock.monotonicTime
+        if opened == nil, node.memberNodes.count > 1, now - processStart < Self.settlingMilliseconds {
             return false
         }
         if sentPosition != nil { return true }
-        let reports = node.health.peerReports(nowMilliseconds: now).mapValues(\.health)
+        let reports = node.health.peerReports(now: now).mapValues(\.health)
         if state == nil, opened == nil {
             if peers.contains(where: { $0.isLinked && reports[$0.replica] == nil }) { return false }
             if reports.values.contains(where: { $0.has(.backupHeld) }) { save(.held(request: request)) }
@@ -246,17 +246,17 @@ final class BackupThread {
     /// Ends the pause between attempts if the operator has made a new request, or the last attempt has succeeded. That
     /// is judged a turn later, because the check that follows a full backup may find it damaged.
     private func reviewLastAttempt(request: String?) {
-        let hasSucceeded = writer?.hasStoredIndex == true && lastFullMilliseconds == attempt.startMilliseconds
+        let hasSucceeded = writer?.hasStoredIndex == true && lastFull == attempt.start
         if hasSucceeded { records.backup.withLock { $0.fullFailure = nil } }
         if hasSucceeded || request != attempt.request { retryPauseMilliseconds = 0 }
     }
 
     private func attemptFull(_ upkeep: BackupUpkeep, _ destination: Destination, request: String?) throws {
-        let started = SystemClock.monotonicMilliseconds
-        defer { attempt = (request, started, SystemClock.monotonicMilliseconds) }
+        let started = SystemClock.monotonicTime
+        defer { attempt = (request, started, SystemClock.monotonicTime) }
         retryPauseMilliseconds = min(
             max(2 * retryPauseMilliseconds, Self.retryPauseMillisecondsMin), Self.retryPauseMillisecondsMax)
-        do { try sendFull(upkeep, destination, startMilliseconds: started) } catch {
+        do { try sendFull(upkeep, destination, start: started) } catch {
             records.backup.withLock { $0.fullFailure = "\(error)" }
             throw error
         }
@@ -264,7 +264,7 @@ final class BackupThread {
         noteOutcome(of: request, failure: nil)
     }
 
-    private func sendFull(_ upkeep: BackupUpkeep, _ destination: Destination, startMilliseconds started: Int64) throws {
+    private func sendFull(_ upkeep: BackupUpkeep, _ destination: Destination, start started: MonotonicTime) throws {
         isSendingFull = true
         defer { isSendingFull = false }
         records.backup.withLock { $0.shippedKeyspaces = [] }
@@ -301,12 +301,12 @@ final class BackupThread {
         let start = next.index.startUnixMilliseconds
         let gap = abandoned.take().flatMap { $0.untilUnixMilliseconds < start ? $0.untilUnixMilliseconds...start : nil }
         writer = next
-        lastFullMilliseconds = started
+        lastFull = started
         // Ship the log again in half a second: the other nodes begin their backups a moment later, and a restore needs
         // a time that all cover.
-        lastShipmentMilliseconds = SystemClock.monotonicMilliseconds + 500 - milliseconds(.backupLogSeconds)
+        lastShipment = SystemClock.monotonicTime + 500 - milliseconds(.backupLogSeconds)
         records.backup.withLock {
-            $0.fullMilliseconds = started
+            $0.lastFull = started
             $0.gap = gap ?? $0.gap
         }
         try ship()
@@ -315,17 +315,17 @@ final class BackupThread {
     }
 
     private func shipIfDue(isRequested: Bool = false) throws {
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         let interval = milliseconds(.backupLogSeconds)
-        guard let writer, now - lastShipmentMilliseconds >= interval else { return }
-        lastShipmentMilliseconds = now
+        guard let writer, now - lastShipment >= interval else { return }
+        lastShipment = now
         if try writer.isInStore() {
-            indexMissingSinceMilliseconds = nil
+            indexMissingSince = nil
             return try ship()
         }
         // Wait a while before abandoning the backup, because a volume that is not mounted for a moment looks empty too.
-        let since = indexMissingSinceMilliseconds ?? now
-        indexMissingSinceMilliseconds = since
+        let since = indexMissingSince ?? now
+        indexMissingSince = since
         let reason = "the index of its backup is no longer in the store"
         guard isRequested || now - since >= 10 * interval else { throw BackupFailure.unavailable(reason) }
         abandon(reason: reason)
@@ -359,7 +359,7 @@ final class BackupThread {
             return abandon(reason: error.withoutAdvice)
         } catch BackupFailure.damaged(let reason) { return abandon(reason: reason) }
         records.backup.withLock {
-            $0.shipped = (current.index.untilUnixMilliseconds, SystemClock.monotonicMilliseconds)
+            $0.shipped = (current.index.untilUnixMilliseconds, SystemClock.monotonicTime)
             $0.shippedKeyspaces = isSendingFull ? [] : current.shippedKeyspaces
             $0.failure = nil
         }
@@ -375,7 +375,7 @@ final class BackupThread {
     private func abandon(reason: String) {
         probe("a backup cannot be continued")
         abandoned = writer.take()?.index
-        indexMissingSinceMilliseconds = nil
+        indexMissingSince = nil
         logger.warning(
             "the backup cannot be continued, so this node sends a new full one; a2 backup list shows any gap",
             ["reason": .text(reason)])
@@ -425,7 +425,7 @@ final class BackupThread {
 
     private func report(_ error: any Error) {
         records.backup.withLock { $0.failure = "\(error)" }
-        guard warnings.note(nowMilliseconds: SystemClock.monotonicMilliseconds) != nil else { return }
+        guard warnings.note(now: SystemClock.monotonicTime) != nil else { return }
         logger.warning(
             "a step of the backup has failed, and will be repeated; check the store and this node's login to it",
             ["reason": "\(error)"])

@@ -11,11 +11,11 @@ final class BackupUpkeep {
     private let node: Node
     private let clusterID: String
     private var catalog: BackupCatalog?
-    private var nextReviewMilliseconds = Int64.min
+    private var nextReview = MonotonicTime.distantPast
     private var expiredObjects: ArraySlice<String> = []
     /// By the id of a backup, how many of its objects have been read back.
     private var checkedCounts: [String: Int] = [:]
-    private var lastCheck: (id: String, milliseconds: Int64)?
+    private var lastCheck: (id: String, time: MonotonicTime)?
 
     init(_ node: Node, store: any ObjectStore, clusterID: String) {
         self.node = node
@@ -31,9 +31,9 @@ final class BackupUpkeep {
     /// Reads the store's catalog if that is due or `isUrgent`, reports its state, and picks the expired backups to
     /// delete. `currentID` is never picked: it is the backup that the node continues, which may have no index yet.
     func reviewIfDue(isUrgent: Bool, currentID: String?, unixMilliseconds: Int64) throws {
-        let now = SystemClock.monotonicMilliseconds
-        if isUrgent || now >= nextReviewMilliseconds {
-            nextReviewMilliseconds = now + BackupReport.patienceMilliseconds(node.settings)
+        let now = SystemClock.monotonicTime
+        if isUrgent || now >= nextReview {
+            nextReview = now + BackupReport.patienceMilliseconds(node.settings)
             let finished = backups.filter { $0.untilUnixMilliseconds < unixMilliseconds - 3_600_000 }
             let catalog = try BackupCatalog(store, clusterID: clusterID, known: finished)
             self.catalog = catalog
@@ -41,7 +41,7 @@ final class BackupUpkeep {
             let lag = timeline.latest.map { unixMilliseconds - $0.unixMilliseconds }
             node.cluster.records.backup.withLock { report in
                 report.forks = timeline.forks.map(\.description)
-                report.restorableLagMilliseconds = lag ?? now - (report.sinceMilliseconds ?? now)
+                report.restorableLagMilliseconds = lag ?? now - (report.since ?? now)
             }
             if expiredObjects.isEmpty {
                 let time = horizon(timeline, unixMilliseconds: unixMilliseconds)
@@ -54,9 +54,9 @@ final class BackupUpkeep {
     /// Deletes the objects of expired backups, for half a second at a time so that shipments continue. After a failure,
     /// the next review tries again.
     func removeExpired() throws {
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         var rest = exchange(&expiredObjects, with: [])
-        while SystemClock.monotonicMilliseconds < now + 500, let name = rest.popFirst() { try store.remove(name) }
+        while SystemClock.monotonicTime < now + 500, let name = rest.popFirst() { try store.remove(name) }
         expiredObjects = rest
     }
 
@@ -65,8 +65,8 @@ final class BackupUpkeep {
         let keep = milliseconds(.backupKeepSeconds)
         // The store has no record of the running time since the last shipment, which is long ago if the store is full.
         let report = node.cluster.records.backup.withLock { $0 }
-        let unrecorded = (report.shipped?.monotonicMilliseconds ?? report.sinceMilliseconds).map {
-            SystemClock.monotonicMilliseconds - $0
+        let unrecorded = (report.shipped?.monotonicTime ?? report.since).map {
+            SystemClock.monotonicTime - $0
         }
         return min(
             timeline.time(runningFor: max(keep - (unrecorded ?? 0), 0), on: node.id) ?? 0, unixMilliseconds - keep)
@@ -76,8 +76,8 @@ final class BackupUpkeep {
     /// unread objects of `current` and its predecessor. `meanwhile` is called while reading, so that shipments
     /// continue. Returns a newly found damaged backup, if any.
     func checkIfDue(_ current: BackupIndex, meanwhile: () throws -> Void) throws -> (id: String, reason: String)? {
-        let now = SystemClock.monotonicMilliseconds
-        guard lastCheck?.id != current.id || now - (lastCheck?.milliseconds ?? now) >= BackupReport.checkMilliseconds,
+        let now = SystemClock.monotonicTime
+        guard lastCheck?.id != current.id || now - (lastCheck?.time ?? now) >= BackupReport.checkMilliseconds,
             expiredObjects.isEmpty
         else { return nil }
         var catalog = try BackupCatalog(store, clusterID: clusterID)
@@ -100,10 +100,10 @@ final class BackupUpkeep {
         }
         probe("a node has checked its backups")
         lastCheck = (current.id, now)
-        nextReviewMilliseconds = .min
+        nextReview = .distantPast
         let worst = damage[current.id].map { (current.id, $0) } ?? damage.min(by: <).map { ($0.key, $0.value) }
         let former = node.cluster.records.backup.withLock { report in
-            report.checkedMilliseconds = now
+            report.checkedAt = now
             return exchange(&report.damage, with: worst?.1)
         }
         return worst?.1 == former ? nil : worst

@@ -36,7 +36,7 @@ struct DiskAlarm {
 struct DiskWatch {
     private let path: String
     private var alarm = DiskAlarm()
-    private var dueMilliseconds: Int64 = 0
+    private var due: MonotonicTime = .zero
     private var dueLogPosition: UInt64 = 0
 
     private static let intervalMilliseconds: Int64 = 1000
@@ -44,9 +44,9 @@ struct DiskWatch {
     init(path: String) { self.path = path }
 
     /// Measures once a second, and several times for each segment of the log. Returns whether it was due.
-    mutating func measureIfDue(_ node: Node, _ logger: Logger, logEnd: UInt64, nowMilliseconds now: Int64) -> Bool {
-        guard now >= dueMilliseconds || logEnd >= dueLogPosition else { return false }
-        dueMilliseconds = now + Self.intervalMilliseconds
+    mutating func measureIfDue(_ node: Node, _ logger: Logger, logEnd: UInt64, now: MonotonicTime) -> Bool {
+        guard now >= due || logEnd >= dueLogPosition else { return false }
+        due = now + Self.intervalMilliseconds
         dueLogPosition = logEnd + UInt64(min(node.settings.integer(.logSegmentBytes) / 8, 1 << 20))
         measure(node, logger)
         return true

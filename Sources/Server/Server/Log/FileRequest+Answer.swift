@@ -52,9 +52,9 @@ extension LogControl {
         // Pause for the strong keyspaces: a voter records a commit up to a tenth of a second after the client's reply.
         MachineFacts.pause(milliseconds: node.cluster.keyspaces.isInUse ? 300 : 10)
         let end = node.backlog.end
-        let deadline = SystemClock.monotonicMilliseconds + timeoutMilliseconds
+        let deadline = SystemClock.monotonicTime + timeoutMilliseconds
         mailbox.post(.sync)
-        while !node.isOnDisk(end), SystemClock.monotonicMilliseconds < deadline { MachineFacts.pause(milliseconds: 5) }
+        while !node.isOnDisk(end), SystemClock.monotonicTime < deadline { MachineFacts.pause(milliseconds: 5) }
         return node.isOnDisk(end)
     }
 }

@@ -50,7 +50,7 @@ final class IdentityKeeper: @unchecked Sendable {
     /// The latest stamp that was ever reserved. A peer's stamp is reserved before any partition has observed it.
     private var reservedMilliseconds: Int64 = 0
     /// The monotonic time since which the lease in memory is lower than that in the file.
-    private var loweredAtMilliseconds: Int64?
+    private var loweredAt: MonotonicTime?
 
     /// The lease's extent when stamps are ahead of the clock. It is shorter because the next start resumes at the
     /// lease's end, so a node that restarts repeatedly would get further and further ahead.
@@ -101,21 +101,21 @@ final class IdentityKeeper: @unchecked Sendable {
     /// that were admitted under the former lease. `latest` must cover all partitions.
     func lowerLease(of buffer: LogBuffer, latestMilliseconds latest: Int64) throws(StorageError) {
         try lock.withLock { (_) throws(StorageError) in
-            let monotonic = SystemClock.monotonicMilliseconds
+            let monotonic = SystemClock.monotonicTime
             let now = readClock(buffer)
             let usual = usualLease(nowMilliseconds: now, latestMilliseconds: max(latest, reservedMilliseconds))
             guard Int64(file.identity.leaseUnixMilliseconds) > usual + LeaseLength.millisecondsMax else {
-                loweredAtMilliseconds = nil
+                self.loweredAt = nil
                 return
             }
-            guard let loweredAt = loweredAtMilliseconds else {
+            guard let loweredAt = self.loweredAt else {
                 buffer.leaseMilliseconds = min(buffer.leaseMilliseconds, usual)
-                loweredAtMilliseconds = monotonic
+                self.loweredAt = monotonic
                 return
             }
             guard monotonic - loweredAt >= Self.loweringMilliseconds else { return }
             try write { $0.leaseUnixMilliseconds = UInt64(max(usual, buffer.leaseMilliseconds)) }
-            loweredAtMilliseconds = nil
+            self.loweredAt = nil
         }
     }
 

@@ -260,15 +260,15 @@ final class LogControl: Sendable {
 
     /// Holds writes if the unsynced ones are too old. Every loop calls this, because the syncing thread may be stalled
     /// on the disk.
-    func lookAtAge(_ steadyMilliseconds: Int64) {
-        if isTooOld(steadyMilliseconds) { hold() }
+    func lookAtAge(_ now: MonotonicTime) {
+        if isTooOld(now) { hold() }
     }
 
     /// Raises or clears the alarm for a slow disk. One loop calls this, because the log thread may be stalled on the
     /// disk. A full disk has its own alarm.
-    func reportSlowDisk(of node: Node, _ steadyMilliseconds: Int64) {
+    func reportSlowDisk(of node: Node, _ now: MonotonicTime) {
         let isHeld = holdsWrites.load(ordering: .relaxed) && node.diskGate == nil
-        let change = slowDisk.withLock { $0.note(areWritesHeld: isHeld, nowMilliseconds: steadyMilliseconds) }
+        let change = slowDisk.withLock { $0.note(areWritesHeld: isHeld, now: now) }
         guard let change else { return }
         node.persistence.withLock { $0.diskIsSlow = change == .slowed }
         switch change {
@@ -278,9 +278,9 @@ final class LogControl: Sendable {
     }
 
     /// Whether a crash now would lose more than the policy allows.
-    func isTooOld(_ steadyMilliseconds: Int64) -> Bool {
-        let since = unsyncedSinceMilliseconds.load(ordering: .relaxed)
-        return since > 0 && steadyMilliseconds - since > Self.unsyncedMillisecondsMax
+    func isTooOld(_ now: MonotonicTime) -> Bool {
+        let since = MonotonicTime(milliseconds: unsyncedSinceMilliseconds.load(ordering: .relaxed))
+        return since > .zero && now - since > Self.unsyncedMillisecondsMax
             && !syncsLazily.load(ordering: .relaxed)
     }
 }

@@ -29,13 +29,13 @@ extension LogPump {
             return
         }
         let start = SystemClock.monotonicNanoseconds
-        let now = Int64(start / 1_000_000)
+        let now = MonotonicTime(milliseconds: start / 1_000_000)
         let isDue =
             atOnce || control.buffer.syncsEachBatch
-            || now - lastSyncMilliseconds >= syncPauseMilliseconds
+            || now - lastSync >= syncPauseMilliseconds
         guard isDue else { return }
         try writer.sync()
-        lastSyncMilliseconds = now
+        lastSync = now
         let took = (SystemClock.monotonicNanoseconds - start) / 1000
         counts.syncs &+= 1
         counts.lastSyncMicroseconds = took
@@ -54,11 +54,11 @@ extension LogPump {
     // MARK: Full and slow disks
 
     /// Keeps the next segment preallocated. While that fails, `noteShortage` has writes refused.
-    func lookForRoom(_ now: Int64) throws(StorageError) {
+    func lookForRoom(_ now: MonotonicTime) throws(StorageError) {
         // A batch that waited for room may have found it by itself, and allocated the following segment too.
         if writer.isNextReady, batch.isEmpty { return noteRoom() }
-        guard !writer.isNextReady, now >= nextRoomMilliseconds else { return }
-        nextRoomMilliseconds = now + 500
+        guard !writer.isNextReady, now >= nextRoom else { return }
+        nextRoom = now + 500
         switch try writer.prepareNext() {
         case .delayed(let error): noteShortage(error, now)
         case .ready:
@@ -75,11 +75,11 @@ extension LogPump {
             ended == .space
                 ? "disk space is available again: writes are accepted"
                 : "files can be opened again: writes are accepted")
-        publish(SystemClock.monotonicMilliseconds)
+        publish(SystemClock.monotonicTime)
     }
 
-    func noteShortage(_ error: StorageError, _ now: Int64) {
-        nextRoomMilliseconds = now + 500
+    func noteShortage(_ error: StorageError, _ now: MonotonicTime) {
+        nextRoom = now + 500
         let found: PersistenceReport.Shortage = error.isFull ? .space : .descriptors
         guard exchange(&shortage, with: found) != found else { return }
         publish(now)
@@ -97,7 +97,7 @@ extension LogPump {
         guard control.holdsWrites.load(ordering: .relaxed) else { return }
         let hasLease = !control.buffer.awaitsLease(atMilliseconds: SystemClock.wallMilliseconds)
         let hasRoom = control.buffer.pendingBytes(end: backlog.end) < backlog.capacity / 4
-        guard hasLease, hasRoom, !control.isTooOld(SystemClock.monotonicMilliseconds) else { return }
+        guard hasLease, hasRoom, !control.isTooOld(SystemClock.monotonicTime) else { return }
         probe("writes resume after a slow disk")
         control.holdsWrites.store(false, ordering: .sequentiallyConsistent)
         for mailbox in shared.mailboxes { mailbox.post(.resumePaused) }
@@ -105,8 +105,8 @@ extension LogPump {
 
     // MARK: Reports
 
-    func publish(_ now: Int64) {
-        nextReportMilliseconds = now + 100
+    func publish(_ now: MonotonicTime) {
+        nextReport = now + 100
         counts.fsync = FsyncPolicy(shared.node.settings).rawValue
         let counts = counts
         let shortage = shortage

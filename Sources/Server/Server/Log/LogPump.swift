@@ -42,12 +42,12 @@ final class LogPump: @unchecked Sendable {
     /// The backlog position up to which everything has been written to the kernel.
     var writtenPosition: UInt64
     /// Client writes from before this time have been written to the kernel.
-    private var unwrittenSinceMilliseconds = SystemClock.monotonicMilliseconds
-    private(set) var lastWriteMilliseconds: Int64 = 0
-    var lastSyncMilliseconds: Int64 = 0
-    var nextRoomMilliseconds: Int64 = 0
-    private var nextFlushMilliseconds: Int64 = 0
-    var nextReportMilliseconds: Int64 = 0
+    private var unwrittenSince = SystemClock.monotonicTime
+    private(set) var lastWrite: MonotonicTime = .zero
+    var lastSync: MonotonicTime = .zero
+    var nextRoom: MonotonicTime = .zero
+    private var nextFlush: MonotonicTime = .zero
+    var nextReport: MonotonicTime = .zero
     /// The durable position has advanced, and waiters have not been notified yet.
     private var hasNews = false
     /// The stop has been marked as clean, so nothing more may be written.
@@ -84,8 +84,8 @@ final class LogPump: @unchecked Sendable {
         let hasOpenGroup: Bool
         let hasUnsynced: Bool
         let isDiskFull: Bool
-        let lastWriteMilliseconds: Int64
-        let nextSyncMilliseconds: Int64
+        let lastWrite: MonotonicTime
+        let nextSync: MonotonicTime
     }
 
     /// Serves the requests, writes the backlog to the log, and syncs if that is due. Called by the log thread.
@@ -93,7 +93,7 @@ final class LogPump: @unchecked Sendable {
         lock.lock()
         defer { leave(for: nil) }
         // Pauses use the monotonic clock.
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         do throws(StorageError) {
             try obey(requests, isEnding: isEnding, now)
         } catch {
@@ -101,23 +101,23 @@ final class LogPump: @unchecked Sendable {
             control.die(error)
         }
         letWritesGoOn()
-        if now >= nextReportMilliseconds { publish(now) }
+        if now >= nextReport { publish(now) }
         return Rest(
             position: position, hasBatch: !batch.isEmpty, hasOpenGroup: openGroups > 0,
             hasUnsynced: writer.durablePosition < writer.endPosition, isDiskFull: shortage != nil,
-            lastWriteMilliseconds: lastWriteMilliseconds,
-            nextSyncMilliseconds: lastSyncMilliseconds + syncPauseMilliseconds)
+            lastWrite: lastWrite,
+            nextSync: lastSync + syncPauseMilliseconds)
     }
 
-    private func obey(_ requests: [LogControl.Request], isEnding: Bool, _ now: Int64) throws(StorageError) {
+    private func obey(_ requests: [LogControl.Request], isEnding: Bool, _ now: MonotonicTime) throws(StorageError) {
         var wantsSync = isEnding
         for request in requests {
             switch request {
             case .dropBefore(let position):
                 if try writer.removeSegments(endingBefore: position) > 0 {
                     control.buffer.forgetPlaces(before: writer.firstPosition)
-                    nextRoomMilliseconds = now
-                    nextReportMilliseconds = now
+                    nextRoom = now
+                    nextReport = now
                 }
             case .beginSegment(let done):
                 if writer.isNextReady { try writer.moveOn(forBatchBytes: 0) }
@@ -133,7 +133,7 @@ final class LogPump: @unchecked Sendable {
 
     /// Writes the backlog, syncs if that is due, and publishes the age of the unsynced writes. Clients keep writing
     /// while the disk is busy, so the age counts from the start of the turn, unless writes were held throughout.
-    private func writeAndSync(atOnce: Bool, _ now: Int64) throws(StorageError) {
+    private func writeAndSync(atOnce: Bool, _ now: MonotonicTime) throws(StorageError) {
         let wereWritesHeld = control.holdsWrites.load(ordering: .relaxed)
         let end = backlog.end
         try lookForRoom(now)
@@ -141,10 +141,10 @@ final class LogPump: @unchecked Sendable {
         try syncIfDue(atOnce: atOnce)
         // On a full disk, the entries that are left have not been acknowledged.
         if (batch.isEmpty ? position : writtenPosition) >= end || shortage != nil {
-            unwrittenSinceMilliseconds = wereWritesHeld ? SystemClock.monotonicMilliseconds : now
+            unwrittenSince = wereWritesHeld ? SystemClock.monotonicTime : now
         }
         if writer.durablePosition >= writer.endPosition {
-            control.unsyncedSinceMilliseconds.store(unwrittenSinceMilliseconds, ordering: .relaxed)
+            control.unsyncedSinceMilliseconds.store(unwrittenSince.milliseconds, ordering: .relaxed)
         }
     }
 
@@ -154,7 +154,7 @@ final class LogPump: @unchecked Sendable {
         guard tryEnter() else { return }
         defer { leave(for: loop) }
         if isFinished { return }
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         // Stop at the present end: the threads that write later commit their own entries.
         let end = backlog.end
         do throws(StorageError) {
@@ -170,7 +170,7 @@ final class LogPump: @unchecked Sendable {
             control.die(error)
         }
         letWritesGoOn()
-        if now >= nextReportMilliseconds { publish(now) }
+        if now >= nextReport { publish(now) }
     }
 
     /// Ends the log cleanly, and returns its end position. This is the log thread's last call to the pump.
@@ -181,7 +181,7 @@ final class LogPump: @unchecked Sendable {
             let end = try writer.finishCleanly()
             isFinished = true
             noteDurable()
-            publish(SystemClock.monotonicMilliseconds)
+            publish(SystemClock.monotonicTime)
             return end
         } catch {
             control.die(error)
@@ -239,7 +239,7 @@ final class LogPump: @unchecked Sendable {
 
     /// Writes the backlog up to `end`, in batches. The last batch is kept if the disk is full, or if a transaction is
     /// still being appended.
-    private func writeAll(upTo end: UInt64 = .max, _ now: Int64) throws(StorageError) {
+    private func writeAll(upTo end: UInt64 = .max, _ now: MonotonicTime) throws(StorageError) {
         if try !flushWhole(now) { return }
         while position < end, let entry = backlog.entryForLog(at: position) {
             // Flush before an entry that may exceed the reserved space, so that the writes which fit do not wait with
@@ -278,7 +278,7 @@ final class LogPump: @unchecked Sendable {
     }
 
     /// Writes the batch, if it is nonempty and has no open transaction. Returns false if the disk is full.
-    private func flushWhole(_ now: Int64) throws(StorageError) -> Bool {
+    private func flushWhole(_ now: MonotonicTime) throws(StorageError) -> Bool {
         if batch.isEmpty || openGroups > 0 { return true }
         return try flush(now)
     }
@@ -293,8 +293,8 @@ final class LogPump: @unchecked Sendable {
     }
 
     /// Writes the batch to the log. Returns false, and keeps the batch, if disk space or a descriptor is lacking.
-    private func flush(_ now: Int64) throws(StorageError) -> Bool {
-        if now < nextFlushMilliseconds { return false }
+    private func flush(_ now: MonotonicTime) throws(StorageError) -> Bool {
+        if now < nextFlush { return false }
         writer.writesAhead = control.buffer.isSynchronous.load(ordering: .relaxed)
         do throws(StorageError) {
             try writer.append(
@@ -305,7 +305,7 @@ final class LogPump: @unchecked Sendable {
             probe("a batch waits for disk space")
             noteShortage(error, now)
             // Otherwise a writer that waits for room in the backlog would cause constant retries.
-            nextFlushMilliseconds = now + Self.roomlessMilliseconds
+            nextFlush = now + Self.roomlessMilliseconds
             return false
         }
         batch.removeAll()
@@ -313,7 +313,7 @@ final class LogPump: @unchecked Sendable {
         batchEntries = 0
         invariant(position > writtenPosition && openGroups == 0, "a batch repeats entries or splits a transaction")
         writtenPosition = position
-        lastWriteMilliseconds = now
+        lastWrite = now
         counts.batches &+= 1
         shared.node.cluster.logStepCount.wrappingAdd(1, ordering: .relaxed)
         control.endPosition.store(writer.endPosition, ordering: .releasing)

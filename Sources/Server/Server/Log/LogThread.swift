@@ -16,7 +16,7 @@ final class LogThread {
     let pump: LogPump
     let poller: Poller
     private var disk: DiskWatch
-    private var nextLeaseMilliseconds: Int64 = 0
+    private var nextLease: MonotonicTime = .zero
     private var schedule = SnapshotSchedule()
     /// A partition was locked when the lease was renewed, so its clock must be checked soon.
     private var hasMissedPartition = false
@@ -24,9 +24,9 @@ final class LogThread {
     /// The last pause ended before its timeout, so the mailbox may have a request.
     private var wasWoken = true
     /// When the thread last found a frame that this node wrote.
-    private var ownWriteMilliseconds = Int64.min
+    private var lastOwnWrite = MonotonicTime.distantPast
     /// When the shutdown began to wait for room on a full disk.
-    private var roomlessSinceMilliseconds: Int64?
+    private var roomlessSince: MonotonicTime?
 
     /// The interval while there are writes. Longer pauses make larger batches.
     private static let paceMilliseconds = 5
@@ -73,9 +73,9 @@ final class LogThread {
     }
 
     private func hopesForRoom() -> Bool {
-        let now = SystemClock.monotonicMilliseconds
-        let since = roomlessSinceMilliseconds ?? now
-        roomlessSinceMilliseconds = since
+        let now = SystemClock.monotonicTime
+        let since = roomlessSince ?? now
+        roomlessSince = since
         pause(milliseconds: 20)
         return now - since < Self.roomMillisecondsMax
     }
@@ -93,39 +93,39 @@ final class LogThread {
     private func turn() throws(StorageError) -> LogPump.Rest {
         let requests = exchange(&wasWoken, with: true) ? control.mailbox.takeAll() : []
         if requests.contains(where: { $0.isEnd }) { isEnding = true }
-        let now = SystemClock.monotonicMilliseconds
-        if control.buffer.takeOwnEntries() { ownWriteMilliseconds = now }
+        let now = SystemClock.monotonicTime
+        if control.buffer.takeOwnEntries() { lastOwnWrite = now }
         let formerLease = control.buffer.leaseMilliseconds
         // The lease is renewed outside the pump's lock, so no client's reply waits for that write.
         try renewLease(now)
         let rest = pump.turn(requests, isEnding: isEnding)
         if control.buffer.leaseMilliseconds != formerLease {
-            control.keeper.noteRenewal(tookMilliseconds: SystemClock.monotonicMilliseconds - now)
+            control.keeper.noteRenewal(tookMilliseconds: SystemClock.monotonicTime - now)
         }
         if !isEnding { watchDisk(now) }
         shared.node.cluster.logStepCount.wrappingAdd(1, ordering: .relaxed)
         return rest
     }
 
-    private func renewLease(_ now: Int64) throws(StorageError) {
+    private func renewLease(_ now: MonotonicTime) throws(StorageError) {
         let isOver = control.buffer.awaitsLease(atMilliseconds: SystemClock.wallMilliseconds)
         let isStale = control.isEndingStale.exchange(false, ordering: .acquiringAndReleasing)
-        guard now >= nextLeaseMilliseconds || isOver || isStale else { return }
+        guard now >= nextLease || isOver || isStale else { return }
         control.keeper.note(control.buffer.placesNow.sample)
         hasMissedPartition = try !control.renewLease(
             shared, logPosition: control.durableEnd.load(ordering: .acquiring))
-        nextLeaseMilliseconds = now + (hasMissedPartition ? Self.leaseRetryMilliseconds : Self.leaseCheckMilliseconds)
+        nextLease = now + (hasMissedPartition ? Self.leaseRetryMilliseconds : Self.leaseCheckMilliseconds)
     }
 
     /// Requests snapshots, and the deletion of history when the disk is about to fill.
-    private func watchDisk(_ now: Int64) {
+    private func watchDisk(_ now: MonotonicTime) {
         let node = shared.node
         let logEnd = control.endPosition.load(ordering: .acquiring)
-        guard disk.measureIfDue(node, shared.logger, logEnd: logEnd, nowMilliseconds: now) else { return }
+        guard disk.measureIfDue(node, shared.logger, logEnd: logEnd, now: now) else { return }
         let decision = schedule.decide(
             node.persistence.withLock { $0 }, logEnd: logEnd, dataBytes: node.memory.storedBytes,
             settings: node.settings,
-            nowMilliseconds: now)
+            now: now)
         node.persistence.withLock { $0.diskIsPressed = decision.isDiskPressed }
         if decision.isSnapshotDue, decision.isDiskPressed || logEnd >= control.snapshotPaysFrom.load(ordering: .relaxed)
         {
@@ -139,10 +139,10 @@ final class LogThread {
         // The rest of the transaction follows shortly; if its writer waits for room, it wakes this thread.
         if rest.hasOpenGroup { return pause(milliseconds: 1) }
         if rest.hasBatch { return pause(milliseconds: 50) }
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         let isSynchronous = control.buffer.isSynchronous.load(ordering: .relaxed)
-        let isBusy = !isSynchronous && rest.lastWriteMilliseconds > now - Self.busyMilliseconds
-        if isBusy, ownWriteMilliseconds > now - Self.busyMilliseconds || control.buffer.tellsOnlyDurable {
+        let isBusy = !isSynchronous && rest.lastWrite > now - Self.busyMilliseconds
+        if isBusy, lastOwnWrite > now - Self.busyMilliseconds || control.buffer.tellsOnlyDurable {
             return pause(milliseconds: Self.paceMilliseconds)
         }
         control.isCollecting.store(isBusy, ordering: .relaxed)
@@ -152,7 +152,7 @@ final class LogThread {
             return
         }
         var longest = hasMissedPartition ? Self.leaseRetryMilliseconds : isBusy ? Self.collectingMilliseconds : 500
-        if rest.hasUnsynced { longest = min(longest, max(rest.nextSyncMilliseconds - now, 1)) }
+        if rest.hasUnsynced { longest = min(longest, max(rest.nextSync - now, 1)) }
         pause(milliseconds: Int(longest))
         control.notifier.disarm()
     }

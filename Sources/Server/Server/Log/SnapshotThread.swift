@@ -145,7 +145,7 @@ final class SnapshotThread {
     /// Returns nil on success, or Redis' error reply for a failed snapshot.
     private func save() -> String? {
         let started = SystemClock.clusterMilliseconds
-        let steadyStart = SystemClock.monotonicMilliseconds
+        let steadyStart = SystemClock.monotonicTime
         shared.node.persistence.withLock {
             $0.isSaving = true
             $0.saveStartMilliseconds = started
@@ -153,7 +153,7 @@ final class SnapshotThread {
         var outcome: SnapshotFacts?
         var reason = ""
         do throws(StorageError) { outcome = try write(started) } catch { reason = error.description }
-        let milliseconds = SystemClock.monotonicMilliseconds - steadyStart
+        let milliseconds = SystemClock.monotonicTime - steadyStart
         dropOldest()
         store.reportKept(to: shared.node)
         let frames = shared.node.statistics.counts.frames

@@ -38,7 +38,7 @@ struct StoreLoader {
     let leaseMilliseconds: Int64
 
     func load(threads count: Int, nowMilliseconds now: Int64) throws(StoreFailure) -> StoreLoad {
-        let started = SystemClock.monotonicMilliseconds
+        let started = SystemClock.monotonicTime
         let logEnd = max(log.segments.last?.end ?? 0, start)
         let totalBytes = (snapshot?.byteCount ?? 0) + Int(logEnd - start)
         progress.totalBytes.store(totalBytes, ordering: .relaxed)
@@ -64,7 +64,7 @@ struct StoreLoader {
             progress.doneBytes.store(0, ordering: .relaxed)
             sum = try load(threads: 1, shareCount: 1, now)
         }
-        sum.milliseconds = SystemClock.monotonicMilliseconds - started
+        sum.milliseconds = SystemClock.monotonicTime - started
         return sum
     }
 

@@ -24,7 +24,7 @@ final class DirectLink: @unchecked Sendable {
     fileprivate var isAnnounced = false
     fileprivate var isActive = false
     fileprivate var isSuspected = false
-    fileprivate var heardMilliseconds: Int64 = 0
+    fileprivate var lastHeard: MonotonicTime = .zero
     fileprivate var delayMilliseconds = 0
     fileprivate var sender = MessageSender()
     private var receiver = MessageReceiver()
@@ -58,13 +58,13 @@ final class DirectLink: @unchecked Sendable {
         hasFailed || socket.endReason != nil && socket.delayed.isEmpty && !socket.mayHaveInput
     }
 
-    fileprivate var nextMilliseconds: Int64 {
-        socket.mayHaveInput || canSend || hasEnded ? 0 : socket.delayed.nextMilliseconds ?? .max
+    fileprivate var nextDue: MonotonicTime {
+        socket.mayHaveInput || canSend || hasEnded ? .zero : socket.delayed.nextDue ?? .distantFuture
     }
 
-    fileprivate func isSilent(now: Int64) -> Bool {
+    fileprivate func isSilent(now: MonotonicTime) -> Bool {
         let limit = isSuspected ? Self.suspectedSilenceMillisecondsMax : Self.silenceMillisecondsMax
-        return now - heardMilliseconds > limit + 2 * Int64(delayMilliseconds)
+        return now - lastHeard > limit + 2 * Int64(delayMilliseconds)
     }
 
     fileprivate func fail(_ reason: String) {
@@ -122,8 +122,8 @@ final class DirectLinkTable {
     /// The links that may have something to receive or send.
     private var active: [DirectLink] = []
     private var events: [(link: DirectLink, event: Event)] = []
-    private var nextSweepMilliseconds = Int64.min
-    private var nextPingMilliseconds = Int64.min
+    private var nextSweep = MonotonicTime.distantPast
+    private var nextPing = MonotonicTime.distantPast
 
     /// The poller's tokens for links begin here, above those of clients.
     static var firstToken: UInt64 { 1 << 63 }
@@ -138,8 +138,9 @@ final class DirectLinkTable {
         self.logger = logger
     }
 
-    /// The time at which `receive` and `send` next have work even without an event of the poller; `.max` for never.
-    var nextMilliseconds: Int64 { events.isEmpty ? active.reduce(.max) { min($0, $1.nextMilliseconds) } : 0 }
+    /// The time at which `receive` and `send` next have work even without an event of the poller;
+    /// `.distantFuture` for never.
+    var nextDue: MonotonicTime { events.isEmpty ? active.reduce(.distantFuture) { min($0, $1.nextDue) } : .zero }
 
     private subscript(end: LinkEnd) -> DirectLink? { links[Int(end.node)].first { $0.end == end } }
 
@@ -152,7 +153,7 @@ final class DirectLinkTable {
         if !exchange(&hasRequestedLinks, with: true) { peerThread.mailbox.post(.direct(.wanted(purpose))) }
     }
 
-    func adopt(_ link: DirectLink, _ poller: borrowing Poller, now: Int64) {
+    func adopt(_ link: DirectLink, _ poller: borrowing Poller, now: MonotonicTime) {
         let node = link.end.node
         let token = Self.firstToken | UInt64(link.end.link) << 8 | UInt64(node)
         guard isAllowed(link), (try? poller.add(link.socket.descriptor, token: token)) != nil else {
@@ -161,7 +162,7 @@ final class DirectLinkTable {
         for old in links[Int(node)]
         where old.purpose == link.purpose && (old.isDialler == link.isDialler || purpose == .votes) { close(old) }
         links[Int(node)].append(link)
-        link.heardMilliseconds = now
+        link.lastHeard = now
         link.delayMilliseconds = peers.delayMilliseconds[node] ?? 0
         activate(link)
         if link.isDialler { announce(link, now: now) }
@@ -195,7 +196,7 @@ final class DirectLinkTable {
             && (!link.isDialler || isOnStandby || link.helper == peers.helpers[link.end.node])
     }
 
-    private func announce(_ link: DirectLink, now: Int64) {
+    private func announce(_ link: DirectLink, now: MonotonicTime) {
         link.isAnnounced = true
         events.append((link, .opened))
         ping(link, now: now)
@@ -219,8 +220,8 @@ final class DirectLinkTable {
         activate(link)
     }
 
-    func receive(now: Int64) -> [(link: DirectLink, event: Event)] {
-        if now >= nextSweepMilliseconds { sweep(now: now) }
+    func receive(now: MonotonicTime) -> [(link: DirectLink, event: Event)] {
+        if now >= nextSweep { sweep(now: now) }
         for link in active {
             if !link.hasFailed { receive(on: link, now: now) }
             guard link.hasEnded, let reason = link.socket.endReason else { continue }
@@ -233,24 +234,24 @@ final class DirectLinkTable {
         return exchange(&events, with: [])
     }
 
-    private func receive(on link: DirectLink, now: Int64) {
-        let count = link.socket.receive(delayMilliseconds: link.delayMilliseconds, nowMilliseconds: now)
+    private func receive(on link: DirectLink, now: MonotonicTime) {
+        let count = link.socket.receive(delayMilliseconds: link.delayMilliseconds, now: now)
         guard count > 0 else {
-            if link.isSilent(now: now) { link.fail("no data for \(now - link.heardMilliseconds) ms") }
+            if link.isSilent(now: now) { link.fail("no data for \(now - link.lastHeard) ms") }
             return
         }
         peerThread.inputBytes.add(UInt64(count), ordering: .relaxed)
-        link.heardMilliseconds = now
+        link.lastHeard = now
         link.isSuspected = false
         if !link.isAnnounced { announce(link, now: now) }
         link.takeMessages { events.append((link, .received($0))) }
         if link.isReceiving { events.append((link, .progressed)) }
     }
 
-    private func sweep(now: Int64) {
-        nextSweepMilliseconds = now + Self.sweepMilliseconds
-        let isPingDue = now >= nextPingMilliseconds
-        if isPingDue { nextPingMilliseconds = now + Self.pingMilliseconds }
+    private func sweep(now: MonotonicTime) {
+        nextSweep = now + Self.sweepMilliseconds
+        let isPingDue = now >= nextPing
+        if isPingDue { nextPing = now + Self.pingMilliseconds }
         for link in links.joined() {
             link.shrinkBuffers()
             if isPingDue, link.isAnnounced { ping(link, now: now) }
@@ -264,8 +265,8 @@ final class DirectLinkTable {
     // MARK: Sending
 
     /// Links for votes are not pinged here: `ConsensusNode` sends its own pings, which measure the round trip.
-    private func ping(_ link: DirectLink, now: Int64) {
-        if purpose != .votes { queue(.ping(sentMilliseconds: now), on: link.end) }
+    private func ping(_ link: DirectLink, now: MonotonicTime) {
+        if purpose != .votes { queue(.ping(sentMilliseconds: now.milliseconds), on: link.end) }
     }
 
     /// A message is dropped if its link has closed, and never sent on a later one.
@@ -285,7 +286,7 @@ final class DirectLinkTable {
     func send() {
         active.removeAll { link in
             if case let count = link.send(), count > 0 { peerThread.outputBytes.add(UInt64(count), ordering: .relaxed) }
-            link.isActive = link.nextMilliseconds < .max
+            link.isActive = link.nextDue < .distantFuture
             return !link.isActive
         }
     }

@@ -27,7 +27,7 @@ protocol PeerMachine: ~Copyable {
     func submit(_ request: QuorumRequest, _ now: Moment, deliver: @escaping (QuorumOutcome) -> Void)
     /// Runs timers and produces output. Returns the monotonic deadline for the next call. It is called earlier when an
     /// event occurs, and when a link has drained a large output.
-    mutating func turn(_ now: Moment) -> Int64
+    mutating func turn(_ now: Moment) -> MonotonicTime
     /// The bytes to send on a link; the thread consumes what it has sent. Nil once the link is closed.
     func output(link: Int) -> UnsafeMutablePointer<ByteBuffer>?
     /// The connection accepted `byteCount` bytes of a link's output.

@@ -12,10 +12,10 @@ final class PeerSocket {
         case dialling(Dial)
         case open
         /// Pending output is still sent. The link closes after that, or at the deadline.
-        case closing(untilMilliseconds: Int64, reason: String)
+        case closing(until: MonotonicTime, reason: String)
         /// The `PeerMachine` considers the link closed. The socket stays open so that the other end can read the last
         /// bytes: closing with unread input would reset the connection and discard them.
-        case lingering(untilMilliseconds: Int64)
+        case lingering(until: MonotonicTime)
     }
 
     struct Dial {
@@ -28,7 +28,7 @@ final class PeerSocket {
         let address: PeerAddress
         /// The addresses not tried yet.
         var candidates: [SocketAddress] = []
-        var untilMilliseconds: Int64
+        var until: MonotonicTime
         var failure = "no address"
     }
 
@@ -82,7 +82,7 @@ final class PeerSocket {
     }
 
     /// Reads the socket into `input`, delayed by `delayMilliseconds` for A2.LINK DELAY. Returns the bytes appended.
-    func receive(delayMilliseconds: Int, nowMilliseconds: Int64) -> Int {
+    func receive(delayMilliseconds: Int, now: MonotonicTime) -> Int {
         let before = input.count
         if wantsReading, delayMilliseconds == 0, delayed.isEmpty {
             read(into: &input)
@@ -90,10 +90,10 @@ final class PeerSocket {
             var bytes = ByteBuffer(capacity: Self.inputBytesKept)
             read(into: &bytes)
             if !bytes.isEmpty {
-                delayed.append(bytes.view, dueMilliseconds: nowMilliseconds + Int64(delayMilliseconds))
+                delayed.append(bytes.view, due: now + Int64(delayMilliseconds))
             }
         }
-        if !delayed.isEmpty { delayed.take(into: &input, nowMilliseconds: nowMilliseconds) }
+        if !delayed.isEmpty { delayed.take(into: &input, now: now) }
         return input.count - before
     }
 
@@ -165,10 +165,10 @@ final class PeerSocket {
         }
     }
 
-    var deadlineMilliseconds: Int64? {
+    var deadline: MonotonicTime? {
         switch state {
-        case .dialling(let dial): dial.untilMilliseconds
-        case .open: delayed.nextMilliseconds
+        case .dialling(let dial): dial.until
+        case .open: delayed.nextDue
         case .closing(let until, _): until
         case .lingering(let until): until
         }
@@ -177,27 +177,27 @@ final class PeerSocket {
 
 /// Received bytes whose delivery is postponed, to simulate latency for A2.LINK DELAY.
 struct DelayedBytes {
-    private var waiting: [(dueMilliseconds: Int64, bytes: [UInt8])] = []
+    private var waiting: [(due: MonotonicTime, bytes: [UInt8])] = []
     private(set) var count = 0
 
     var isEmpty: Bool { waiting.isEmpty }
 
-    var nextMilliseconds: Int64? { waiting.first?.dueMilliseconds }
+    var nextDue: MonotonicTime? { waiting.first?.due }
 
     /// Preserves the order of arrival, even if the delay has become shorter.
-    mutating func append(_ bytes: ByteView, dueMilliseconds: Int64) {
-        if let last = waiting.last, last.dueMilliseconds >= dueMilliseconds {
+    mutating func append(_ bytes: ByteView, due: MonotonicTime) {
+        if let last = waiting.last, last.due >= due {
             waiting[waiting.count - 1].bytes += bytes.raw
         } else {
-            waiting.append((dueMilliseconds, bytes.array))
+            waiting.append((due, bytes.array))
         }
         count += bytes.count
     }
 
     /// Moves what is due to `buffer`.
-    mutating func take(into buffer: inout ByteBuffer, nowMilliseconds: Int64) {
+    mutating func take(into buffer: inout ByteBuffer, now: MonotonicTime) {
         var taken = 0
-        while taken < waiting.count, waiting[taken].dueMilliseconds <= nowMilliseconds {
+        while taken < waiting.count, waiting[taken].due <= now {
             buffer.append(waiting[taken].bytes)
             count -= waiting[taken].bytes.count
             taken += 1

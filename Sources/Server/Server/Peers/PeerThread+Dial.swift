@@ -34,7 +34,7 @@ extension PeerThread where Machine: ~Copyable {
     func dial(_ address: PeerAddress, for purpose: PeerSocket.Dial.Purpose) {
         let link = newLink()
         var dial = PeerSocket.Dial(
-            purpose: purpose, address: address, untilMilliseconds: now.monotonicMilliseconds + Self.dialMillisecondsMax)
+            purpose: purpose, address: address, until: now.monotonic + Self.dialMillisecondsMax)
         // A numeric address needs no resolver.
         let port = UInt16(truncatingIfNeeded: address.port)
         let numbers = try? SocketAddress.resolve(address.host, port: port, numbersOnly: true)
@@ -43,7 +43,7 @@ extension PeerThread where Machine: ~Copyable {
         let socket = PeerSocket(link: link, descriptor: -1, state: .dialling(dial), address: address.description)
         add(socket)
         if numbers != nil { return connectNext(socket, dial) }
-        dial.untilMilliseconds += Self.resolveMillisecondsMax
+        dial.until += Self.resolveMillisecondsMax
         socket.state = .dialling(dial)
         resolver.ask(link: link, address)
     }
@@ -51,7 +51,7 @@ extension PeerThread where Machine: ~Copyable {
     func resolved(_ link: Int, _ addresses: [SocketAddress], _ failure: String?) {
         guard let socket = sockets[link], case .dialling(var dial) = socket.state else { return }
         dial.candidates = addresses
-        dial.untilMilliseconds = now.monotonicMilliseconds + Self.dialMillisecondsMax
+        dial.until = now.monotonic + Self.dialMillisecondsMax
         dial.failure = "\(dial.address.host) has no address"
         if let failure { dial.failure = failure }
         connectNext(socket, dial)
@@ -265,7 +265,7 @@ extension PeerThread where Machine: ~Copyable {
     }
 
     private func refuse(_ address: String, _ reason: String) {
-        guard let suppressed = refusals.note(nowMilliseconds: now.monotonicMilliseconds) else { return }
+        guard let suppressed = refusals.note(now: now.monotonic) else { return }
         shared.logger.warning(
             "peer connection refused",
             [
@@ -279,16 +279,16 @@ extension PeerThread where Machine: ~Copyable {
     private func rest(_ failure: SystemError) {
         refuse("unknown", failure.description)
         for listener in listeners { poller.remove(listener) }
-        deafUntilMilliseconds = now.monotonicMilliseconds + Self.deafMilliseconds
+        deafUntil = now.monotonic + Self.deafMilliseconds
     }
 
     func listenAgain() {
-        deafUntilMilliseconds = nil
+        deafUntil = nil
         do throws(SystemError) { try listen() } catch { rest(error) }
     }
 
     func closeListeners() {
-        deafUntilMilliseconds = nil
+        deafUntil = nil
         for listener in listeners { poller.remove(listener) }
     }
 }

@@ -58,7 +58,7 @@ extension PeerThread where Machine: ~Copyable {
             return
         }
         let delay = machine.deliveryDelayMilliseconds(link: socket.link)
-        let count = socket.receive(delayMilliseconds: delay, nowMilliseconds: now.monotonicMilliseconds)
+        let count = socket.receive(delayMilliseconds: delay, now: now.monotonic)
         control.inputBytes.add(UInt64(count), ordering: .relaxed)
         if count >= Self.bulkBytesMin { hasReceivedBulk = true }
         if count > 0 { deliver(socket) }
@@ -92,7 +92,7 @@ extension PeerThread where Machine: ~Copyable {
 
     /// Drops what arrives until the other end has closed too.
     private func discardInput(_ socket: PeerSocket) {
-        _ = socket.receive(delayMilliseconds: 0, nowMilliseconds: .max)
+        _ = socket.receive(delayMilliseconds: 0, now: .distantFuture)
         socket.input.removeAll()
         if socket.endReason != nil { forget(socket) }
     }
@@ -115,8 +115,8 @@ extension PeerThread where Machine: ~Copyable {
     /// Passes the TCP counters of the watched links to the machine when a reading is due. This needs no timer, because
     /// the heartbeats cause several turns a second.
     func sampleLoss() {
-        guard now.monotonicMilliseconds >= nextSampleMilliseconds else { return }
-        nextSampleMilliseconds = now.monotonicMilliseconds + PacketLoss.readingMilliseconds
+        guard now.monotonic >= nextSample else { return }
+        nextSample = now.monotonic + PacketLoss.readingMilliseconds
         for socket in orderedSockets where socket.isOpen && machine.watchesLoss(link: socket.link) {
             guard let (sent, resent, acknowledged) = Socket.sendCounters(socket.descriptor) else { continue }
             let counters = PacketLoss.Counters(
@@ -133,7 +133,7 @@ extension PeerThread where Machine: ~Copyable {
         if socket.endReason != nil, !socket.hasRoom {
             needsTurn = true
             if case .closing(_, let reason) = socket.state {
-                socket.state = .closing(untilMilliseconds: now.monotonicMilliseconds, reason: reason)
+                socket.state = .closing(until: now.monotonic, reason: reason)
             }
         }
         control.outputBytes.add(UInt64(total), ordering: .relaxed)
@@ -154,7 +154,7 @@ extension PeerThread where Machine: ~Copyable {
             forget(socket)
         case .open:
             socket.state = .closing(
-                untilMilliseconds: now.monotonicMilliseconds + Self.closeMillisecondsMax, reason: reason)
+                until: now.monotonic + Self.closeMillisecondsMax, reason: reason)
         case .closing, .lingering: break
         }
     }
@@ -165,7 +165,7 @@ extension PeerThread where Machine: ~Copyable {
         control.linkCount.subtract(1, ordering: .relaxed)
         if case .closing = socket.state, socket.endReason == nil, socket.hasRoom {
             Socket.endOutput(socket.descriptor)
-            socket.state = .lingering(untilMilliseconds: now.monotonicMilliseconds + Self.closeMillisecondsMax)
+            socket.state = .lingering(until: now.monotonic + Self.closeMillisecondsMax)
             socket.mayHaveInput = true
         } else {
             forget(socket)
@@ -181,11 +181,11 @@ extension PeerThread where Machine: ~Copyable {
 
     /// Handles the timeouts that have passed.
     func expire() {
-        let time = now.monotonicMilliseconds
-        if let until = deafUntilMilliseconds, until <= time { listenAgain() }
+        let time = now.monotonic
+        if let until = deafUntil, until <= time { listenAgain() }
         for socket in orderedSockets {
             switch socket.state {
-            case .dialling(let dial): if dial.untilMilliseconds <= time { failDial(socket, dial) }
+            case .dialling(let dial): if dial.until <= time { failDial(socket, dial) }
             case .open: continue
             case .closing(let until, let reason): if until <= time { finish(socket, reason) }
             case .lingering(let until): if until <= time { forget(socket) }

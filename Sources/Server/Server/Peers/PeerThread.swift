@@ -46,8 +46,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     /// The machine's log entry count when the log thread was last woken.
     private var logEntriesSeen: UInt64 = 0
     /// Accepting failed for lack of descriptors, and is paused until this time.
-    var deafUntilMilliseconds: Int64?
-    var nextSampleMilliseconds = Int64.min
+    var deafUntil: MonotonicTime?
+    var nextSample = MonotonicTime.distantPast
     var refusals = LogLimiter(intervalMilliseconds: 10_000)
     private var noteCountSeen: UInt64 = 0
     private var phase = Phase.running
@@ -59,7 +59,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         /// The process is stopping, and the links are sending what the peers still lack.
         case handingOver
         /// The deadline for sending the remaining output.
-        case closing(untilMilliseconds: Int64)
+        case closing(until: MonotonicTime)
     }
 
     static var wakeUpToken: UInt64 { .max }
@@ -105,14 +105,14 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
             closeWhatIsDone()
             expire()
             wakeThoseWhoWait()
-            if case .closing(let until) = phase, sockets.isEmpty || now.monotonicMilliseconds >= until { return }
+            if case .closing(let until) = phase, sockets.isEmpty || now.monotonic >= until { return }
             sleep(until: wanted, backlogSeen: seen)
         }
     }
 
     private func sayGoodbye() {
         machine.request(.goodbye, now)
-        phase = .closing(untilMilliseconds: now.monotonicMilliseconds + Self.goodbyeMilliseconds)
+        phase = .closing(until: now.monotonic + Self.goodbyeMilliseconds)
         needsTurn = true
     }
 
@@ -123,27 +123,27 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
         shared.log?.notifyIfAsleep(shared.node.backlog)
     }
 
-    private func sleep(until wantedMilliseconds: Int64, backlogSeen: UInt64) {
+    private func sleep(until wantedAt: MonotonicTime, backlogSeen: UInt64) {
         if hasWaitingInput { return takeEvents(count: poller.wait(timeoutMilliseconds: 0)) }
         if defersInput {
             probe("the messages of far peers wait for the next batch")
-            let timeout = min(wantedMilliseconds - SystemClock.monotonicMilliseconds, Self.deferredMillisecondsMax)
+            let timeout = min(wantedAt - SystemClock.monotonicTime, Self.deferredMillisecondsMax)
             if timeout > 0 { control.wakeUp.wait(timeoutMilliseconds: Int(timeout)) }
             return takeEvents(count: poller.wait(timeoutMilliseconds: 0))
         }
-        var wake = wantedMilliseconds
+        var wake = wantedAt
         for socket in orderedSockets {
-            if let deadline = socket.deadlineMilliseconds { wake = min(wake, deadline) }
+            if let deadline = socket.deadline { wake = min(wake, deadline) }
         }
-        wake = min(wake, strangers.dueMilliseconds)
-        if let deafUntilMilliseconds { wake = min(wake, deafUntilMilliseconds) }
+        wake = min(wake, strangers.due)
+        if let deafUntil { wake = min(wake, deafUntil) }
         if case .closing(let until) = phase { wake = min(wake, until) }
         // A blocked socket wakes the thread when it drains, so the machine's pending output must not keep it spinning.
         if orderedSockets.contains(where: { $0.isLink && !$0.hasRoom }) {
-            wake = max(wake, now.monotonicMilliseconds + (machine.isBatching ? 1 : Self.cloggedMilliseconds))
+            wake = max(wake, now.monotonic + (machine.isBatching ? 1 : Self.cloggedMilliseconds))
         }
         let hasWork = needsTurn || orderedSockets.contains { $0.wantsReading && !$0.isPostponed }
-        var timeout = hasWork ? 0 : max(wake - SystemClock.monotonicMilliseconds, 0)
+        var timeout = hasWork ? 0 : max(wake - SystemClock.monotonicTime, 0)
         let isArmed = timeout > 0 && control.linkCount.load(ordering: .relaxed) > 0 && !machine.isBatching
         if isArmed, !control.notifier.arm(shared.node.backlog, seen: backlogSeen) { timeout = 0 }
         let count = poller.wait(timeoutMilliseconds: Int(clamping: timeout))

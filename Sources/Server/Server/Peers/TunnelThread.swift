@@ -32,7 +32,7 @@ final class Tunnel: @unchecked Sendable {
     /// A side is read only when its last bytes are passed on, so a slow receiver slows the sender down.
     fileprivate func copy() {
         for (source, target) in directions {
-            if source.input.isEmpty { _ = source.receive(delayMilliseconds: 0, nowMilliseconds: 0) }
+            if source.input.isEmpty { _ = source.receive(delayMilliseconds: 0, now: .zero) }
             _ = target.send(&source.input)
         }
     }

@@ -12,7 +12,7 @@ final class CrashReporter {
     /// The same as `previous`, or else the note of an earlier crash.
     private let latest: CrashNote?
     private let handler: CrashHandler
-    private var recentUntilMilliseconds = Int64.max
+    private var recentUntil = MonotonicTime.distantFuture
 
     /// After serving this long, the node no longer counts a new crash as a repetition, nor reports the last one as a
     /// finding.
@@ -53,7 +53,7 @@ final class CrashReporter {
     /// Gives the last crash to the node's health report, and starts the period in which it counts as recent. Call when
     /// the node begins to serve.
     func publish(to node: Node) {
-        recentUntilMilliseconds = SystemClock.monotonicMilliseconds + Self.recentMilliseconds
+        recentUntil = SystemClock.monotonicTime + Self.recentMilliseconds
         let summary = previous.map { note in
             let time = note["time"].flatMap { Int64($0) }.map { " at " + String(unixMilliseconds: $0) } ?? ""
             return "its previous process ended\(time): it " + note.summary(namesKeys: false)
@@ -65,8 +65,8 @@ final class CrashReporter {
     func forgetPreviousCulprit() { handler.forgetPreviousCulprit() }
 
     func age(on node: Node) {
-        guard SystemClock.monotonicMilliseconds >= recentUntilMilliseconds else { return }
-        recentUntilMilliseconds = .max
+        guard SystemClock.monotonicTime >= recentUntil else { return }
+        recentUntil = .distantFuture
         forgetPreviousCulprit()
         node.health.crash.withLock { $0.summary = nil }
     }

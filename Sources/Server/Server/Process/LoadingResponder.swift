@@ -32,7 +32,7 @@ private final class Answering {
     private struct Client {
         let isHTTP: Bool
         let tls: TLSStream?
-        let dueMilliseconds: Int64
+        let due: MonotonicTime
         /// The connection stays open after the answer, because closing could reset it before the client has read that.
         var isAnswered = false
     }
@@ -65,8 +65,8 @@ private final class Answering {
                 let descriptor = Int32(poller[index].token)
                 if listeners.contains(descriptor) { accept(from: descriptor) } else { serve(descriptor) }
             }
-            let now = SystemClock.monotonicMilliseconds
-            close { $0.value.dueMilliseconds <= now }
+            let now = SystemClock.monotonicTime
+            close { $0.value.due <= now }
         }
     }
 
@@ -89,7 +89,7 @@ private final class Answering {
             (try? poller.addLevelTriggered(descriptor, token: UInt64(descriptor))) != nil
         else { return Socket.close(descriptor) }
         clients[descriptor] = Client(
-            isHTTP: isHTTP, tls: tls, dueMilliseconds: SystemClock.monotonicMilliseconds + Self.patienceMilliseconds)
+            isHTTP: isHTTP, tls: tls, due: SystemClock.monotonicTime + Self.patienceMilliseconds)
     }
 
     private func serve(_ descriptor: Int32) {

@@ -1,28 +1,29 @@
 /// Detects stalled event loops by sampling their turn counts.
+import A2Base
 
 struct LoopWatch {
     private var turns: [UInt64]
     /// When each count was last seen to have grown.
-    private var grownMilliseconds: [Int64]
+    private var grownAt: [MonotonicTime]
     private(set) var isStalled = false
 
     /// An idle loop turns ten times a second, so samples closer together than this prove nothing.
     static let toleranceMilliseconds: Int64 = 500
 
-    init(loopCount: Int, nowMilliseconds: Int64) {
+    init(loopCount: Int, now: MonotonicTime) {
         turns = Array(repeating: 0, count: loopCount)
-        grownMilliseconds = Array(repeating: nowMilliseconds, count: loopCount)
+        grownAt = Array(repeating: now, count: loopCount)
     }
 
-    /// Returns the stalled loops: those whose turn count in `now` has not grown for longer than the tolerance, except
+    /// Returns the stalled loops: those whose number in `counts` has not grown for longer than the tolerance, except
     /// the `excused` ones.
-    mutating func look(_ now: [UInt64], excusing excused: Set<Int> = [], nowMilliseconds: Int64) -> [Int] {
+    mutating func look(_ counts: [UInt64], excusing excused: Set<Int> = [], now: MonotonicTime) -> [Int] {
         var stalled: [Int] = []
         for index in turns.indices {
-            if now[index] != turns[index] {
-                turns[index] = now[index]
-                grownMilliseconds[index] = nowMilliseconds
-            } else if nowMilliseconds - grownMilliseconds[index] > Self.toleranceMilliseconds,
+            if counts[index] != turns[index] {
+                turns[index] = counts[index]
+                grownAt[index] = now
+            } else if now - grownAt[index] > Self.toleranceMilliseconds,
                 !excused.contains(index)
             {
                 stalled.append(index)

@@ -2,6 +2,7 @@
 ///
 /// The kernel takes milliseconds to zero a huge page on a virtual machine, or to unmap many pages. Both would stall a loop.
 import A2Backlog
+import A2Base
 import A2Keyspace
 import A2NodeState
 import A2OS
@@ -56,26 +57,26 @@ final class MemoryThread: Sendable {
         var heap = HeapTrimming()
         var pressure = MemoryPressure()
         var shares = node.settings.memoryShares
-        var dueMilliseconds: Int64 = 0
-        var readingMilliseconds: Int64 = 0
+        var due: MonotonicTime = .zero
+        var nextReading: MonotonicTime = .zero
         while true {
             // Stop prefaulting when a measurement is due, or fast writers could keep this thread busy here
             // indefinitely.
-            while [.calm, .near].contains(pressure.level), SystemClock.monotonicMilliseconds < readingMilliseconds,
+            while [.calm, .near].contains(pressure.level), SystemClock.monotonicTime < nextReading,
                 spans.populateAhead() || tables.populateAhead()
             {}
-            let now = SystemClock.monotonicMilliseconds
-            if now >= readingMilliseconds {
+            let now = SystemClock.monotonicTime
+            if now >= nextReading {
                 let reading = read(node, shares, &heap)
                 let wasHolding = node.memory.pressure == .holding
-                pressure.note(reading, shares, nowMilliseconds: now)
+                pressure.note(reading, shares, now: now)
                 node.adopt(pressure, residentBytes: reading.residentBytes, shares)
                 if wasHolding, pressure.level != .holding { onRoom() }
-                readingMilliseconds =
+                nextReading =
                     now + Int64(MemoryPressure.pauseMilliseconds(residentBytes: reading.residentBytes, shares))
             }
-            if now >= dueMilliseconds {
-                dueMilliseconds = now + Self.intervalMilliseconds
+            if now >= due {
+                due = now + Self.intervalMilliseconds
                 shares = node.settings.memoryShares
                 heap.adopt(shares, map: ProcessFacts.mapHeapBlocks)
                 spans.returnExcess()
@@ -86,10 +87,10 @@ final class MemoryThread: Sendable {
                     piece.baseAddress.map { HugePages.populate($0, piece.count) }
                 }
                 let usedBytes = node.memory.usedAndPeakBytes().used
-                heap.step(usedBytes: usedBytes, nowMilliseconds: now) {
+                heap.step(usedBytes: usedBytes, now: now) {
                     if ProcessFacts.residentBytes > shares.nearResidentBytes {
                         node.memory.holdWrites()
-                        readingMilliseconds = now
+                        nextReading = now
                     }
                     ProcessFacts.trimHeap()
                 } unaccountedBytes: {
@@ -97,7 +98,7 @@ final class MemoryThread: Sendable {
                         - node.backlog.residentBytes
                 }
             }
-            let pause = min(dueMilliseconds, readingMilliseconds) - now
+            let pause = min(due, nextReading) - now
             if poller.wait(timeoutMilliseconds: Int(pause)) > 0 { wakeUp.clear() }
         }
     }
@@ -116,7 +117,7 @@ final class MemoryThread: Sendable {
             // Hold writes first: they could use up the remaining memory before any has been returned.
             node.memory.holdWrites()
             purgeAll()
-            heap.hurry(now: { SystemClock.monotonicMilliseconds }, trim: ProcessFacts.trimHeap)
+            heap.hurry(now: { SystemClock.monotonicTime }, trim: ProcessFacts.trimHeap)
             reading.residentBytes = ProcessFacts.residentBytes
         }
         reading.usedBytes = node.memory.usedAndPeakBytes().used
@@ -131,8 +132,8 @@ final class MemoryThread: Sendable {
 struct HeapTrimming {
     /// The least unaccounted memory since the last trim.
     private var baselineBytes = Int.max
-    private var dueMilliseconds = Int64.min
-    private var hurriedMilliseconds = Int64.min
+    private var due = MonotonicTime.distantPast
+    private var hurriedAt = MonotonicTime.distantPast
     private var mappedBlockBytesMin: Int?
 
     /// Calls `map` if the memory limit asks for another `mappedBlockBytesMin`.
@@ -144,15 +145,15 @@ struct HeapTrimming {
     }
 
     /// Trims at once, unless trimming would then take more than a fifth of the time.
-    mutating func hurry(now: () -> Int64, trim: () -> Void) {
-        guard case let start = now(), start >= hurriedMilliseconds else { return }
+    mutating func hurry(now: () -> MonotonicTime, trim: () -> Void) {
+        guard case let start = now(), start >= hurriedAt else { return }
         trim()
-        hurriedMilliseconds = now() + max(4 * (now() - start), 50)
+        hurriedAt = now() + max(4 * (now() - start), 50)
     }
 
-    mutating func step(usedBytes: Int, nowMilliseconds: Int64, trim: () -> Void, unaccountedBytes: () -> Int) {
-        guard nowMilliseconds >= dueMilliseconds else { return }
-        dueMilliseconds = nowMilliseconds + 1000
+    mutating func step(usedBytes: Int, now: MonotonicTime, trim: () -> Void, unaccountedBytes: () -> Int) {
+        guard now >= due else { return }
+        due = now + 1000
         let bytes = unaccountedBytes()
         baselineBytes = min(baselineBytes, bytes)
         guard bytes - baselineBytes > max(usedBytes / 32, 8 << 20) else { return }

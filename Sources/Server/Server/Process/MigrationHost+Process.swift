@@ -73,9 +73,9 @@ extension ClientConnection {
         session.address = Array(client.address.utf8)
         self.init(
             descriptor: Self.noSocket, session: session, address: client.address, localAddress: client.localAddress,
-            nowMilliseconds: client.createdMilliseconds)
+            now: client.createdAt)
         replicationType = client.type
-        lastActiveMilliseconds = client.lastInputMilliseconds
+        lastActive = client.lastInput
     }
 
     /// The loop closes the connection as after QUIT, but the socket passes to a `ReplicaServer`.

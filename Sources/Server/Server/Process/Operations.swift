@@ -22,12 +22,12 @@ final class Operations {
     private let addresses: [String]
     /// The addresses of the peer port.
     private let peerAddresses: [String]
-    private let startMilliseconds = SystemClock.monotonicMilliseconds
+    private let start = SystemClock.monotonicTime
     private var watch: LoopWatch
-    private var nextBeatMilliseconds: Int64
-    private var nextHealthCheckMilliseconds: Int64 = 0
-    private var nextCertificateLookMilliseconds: Int64 = 0
-    private var nextConfigurationCheckMilliseconds: Int64 = 0
+    private var nextBeat: MonotonicTime
+    private var nextHealthCheck: MonotonicTime = .zero
+    private var nextCertificateLook: MonotonicTime = .zero
+    private var nextConfigurationCheck: MonotonicTime = .zero
     private var checkedContents: [[UInt8]?] = []
     private var announcedStatus = ""
     private var clusterSettings = ClusterSettings()
@@ -47,9 +47,9 @@ final class Operations {
         self.crashes = crashes
         self.quarantine = quarantine
         logger = shared.logger
-        let now = SystemClock.monotonicMilliseconds
-        watch = LoopWatch(loopCount: shared.counters.count, nowMilliseconds: now)
-        nextBeatMilliseconds = now
+        let now = SystemClock.monotonicTime
+        watch = LoopWatch(loopCount: shared.counters.count, now: now)
+        nextBeat = now
     }
 
     // MARK: Startup and shutdown
@@ -74,18 +74,18 @@ final class Operations {
 
     /// Checks the node's health, and reports its status to systemd. Returns the monotonic time of the next call. The
     /// main thread does this, because no client or peer can keep it busy.
-    func watchHealth(nowMilliseconds now: Int64) -> Int64 {
+    func watchHealth(now: MonotonicTime) -> MonotonicTime {
         // Skip the checks during shutdown, when the ended loops would be reported as a problem.
         if shared.isDraining.load(ordering: .relaxed) { return now + 1000 }
-        if now >= nextHealthCheckMilliseconds {
-            nextHealthCheckMilliseconds = now + 1000
+        if now >= nextHealthCheck {
+            nextHealthCheck = now + 1000
             crashes.age(on: shared.node)
             if quarantine.announceAdopted() { shared.log?.snapshots.ask() }
             quarantine.keep()
-            checkConfiguration(nowMilliseconds: now)
+            checkConfiguration(now: now)
             shared.node.sampleHealth(unixMilliseconds: SystemClock.wallMilliseconds)
         }
-        guard notify.isSupervised else { return nextHealthCheckMilliseconds }
+        guard notify.isSupervised else { return nextHealthCheck }
         let obstacle = shared.node.serviceVerdict().obstacle
         if startup.isWaiting, let obstacle, obstacle.cause == .starting {
             startup.wait(for: obstacle.text)
@@ -101,7 +101,7 @@ final class Operations {
             notify.send(.status(status))
         }
         announcedStatus = status
-        return nextHealthCheckMilliseconds
+        return nextHealthCheck
     }
 
     private func warnIfExposed() {
@@ -124,15 +124,15 @@ final class Operations {
             ["reason": .text(reason), "clients": .number(shared.clientCount.load(ordering: .relaxed))])
     }
 
-    /// Saves the quarantine, and logs that the node has stopped. `sinceMilliseconds`, monotonic, is when the shutdown
+    /// Saves the quarantine, and logs that the node has stopped. `since` is when the shutdown
     /// began.
-    func announceEnd(_ reason: String, sinceMilliseconds: Int64) {
+    func announceEnd(_ reason: String, since: MonotonicTime) {
         quarantine.keep()
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         let clients = shared.clientCount.load(ordering: .relaxed)
         let fields: KeyValuePairs<String, LogField> = [
-            "reason": .text(reason), "duration-ms": .number(Int(now - sinceMilliseconds)),
-            "uptime-s": .number(Int((now - startMilliseconds) / 1000)), "clients-cut-off": .number(clients),
+            "reason": .text(reason), "duration-ms": .number(Int(now - since)),
+            "uptime-s": .number(Int((now - start) / 1000)), "clients-cut-off": .number(clients),
         ]
         if clients > 0 { logger.warning("stopped", fields) } else { logger.notice("stopped", fields) }
     }
@@ -145,9 +145,9 @@ final class Operations {
     /// tries again.
     func startBackupsIfScheduled() {
         guard backupThread == nil, !shared.node.settings.text(.backupTo).isEmpty else { return }
-        backupThread = try? Thread.start(name: "a2-backup") { [shared, startMilliseconds] in
+        backupThread = try? Thread.start(name: "a2-backup") { [shared, start] in
             BackupThread(
-                shared.node, log: shared.log, logger: shared.logger, processStartMilliseconds: startMilliseconds
+                shared.node, log: shared.log, logger: shared.logger, processStart: start
             ).run()
         }
     }
@@ -158,7 +158,7 @@ final class Operations {
         let isReady = !startup.isWaiting
         if isReady { notify.send(.reloading(monotonicMicroseconds: SystemClock.monotonicNanoseconds / 1000)) }
         defer { if isReady { notify.send(.ready) } }
-        nextCertificateLookMilliseconds = 0
+        nextCertificateLook = .zero
         do {
             let fresh = try launch.reloaded()
             let settings = try fresh.effectiveSettings()
@@ -179,9 +179,9 @@ final class Operations {
 
     /// Reads the configuration as the next start would, and reports a failure to the health monitor. It skips the check
     /// if a file is a pipe, which can be read only once.
-    private func checkConfiguration(nowMilliseconds now: Int64) {
-        guard now >= nextConfigurationCheckMilliseconds else { return }
-        nextConfigurationCheckMilliseconds = now + 5000
+    private func checkConfiguration(now: MonotonicTime) {
+        guard now >= nextConfigurationCheck else { return }
+        nextConfigurationCheck = now + 5000
         let paths = [launch.configurationPath ?? "", loaded.text(.passwordFile)].filter { !$0.isEmpty }
         let readPaths = paths + [loaded.text(.peerSecretFile)]
         guard !paths.isEmpty,
@@ -255,15 +255,15 @@ final class Operations {
     }
 
     /// Reloads the TLS files if they have changed. Returns the monotonic time of the next call; nil without a TLS port.
-    func watchCertificates() -> Int64? {
+    func watchCertificates() -> MonotonicTime? {
         guard shared.limits.tlsPort != 0 else { return nil }
-        let now = SystemClock.monotonicMilliseconds
-        if now >= nextCertificateLookMilliseconds {
+        let now = SystemClock.monotonicTime
+        if now >= nextCertificateLook {
             let failure = shared.certificates.look(shared.node.settings)
             shared.node.health.startObstacles.withLock { $0["certificate"] = failure }
-            nextCertificateLookMilliseconds = now + CertificateWatch.intervalMilliseconds
+            nextCertificateLook = now + CertificateWatch.intervalMilliseconds
         }
-        return nextCertificateLookMilliseconds
+        return nextCertificateLook
     }
 
     // MARK: Logging and the watchdog
@@ -282,16 +282,16 @@ final class Operations {
 
     /// Notifies the service manager's watchdog, unless a loop is stalled. Returns when to be called again, nil for
     /// never.
-    func beat(nowMilliseconds now: Int64) -> Int64? {
+    func beat(now: MonotonicTime) -> MonotonicTime? {
         guard let interval = notify.watchdogIntervalMilliseconds, notify.isSupervised else { return nil }
-        if now < nextBeatMilliseconds { return nextBeatMilliseconds }
-        nextBeatMilliseconds = now + Int64(interval)
+        if now < nextBeat { return nextBeat }
+        nextBeat = now + Int64(interval)
         // Read these before the turn counts. In the other order, a loop that returns from the disk between the two
         // reads would have an old count and no excuse, and would look stalled.
         let atDisk = shared.counters.indices.filter { shared.counters[$0].isAtDisk.load(ordering: .acquiring) }
         let turns = shared.counters.map { $0.turns.load(ordering: .relaxed) }
         let wasStalled = watch.isStalled
-        let stalled = watch.look(turns, excusing: Set(atDisk), nowMilliseconds: now)
+        let stalled = watch.look(turns, excusing: Set(atDisk), now: now)
         // During shutdown, a loop that has served its last client stops turning.
         if stalled.isEmpty || shared.isDraining.load(ordering: .relaxed) {
             notify.send(.watchdog)
@@ -301,7 +301,7 @@ final class Operations {
                 "event loops are stalled: watchdog notifications have stopped, so systemd may restart this node; check for CPU starvation, swapping and slow commands",
                 ["loops": .text(names)])
         }
-        return nextBeatMilliseconds
+        return nextBeat
     }
 }
 

@@ -103,13 +103,15 @@ extension ProcessInterface {
     /// The parts that need no state of the process.
     private mutating func useSystem() {
         wallMicroseconds = { SystemClock.wallMicroseconds }
-        steadyMilliseconds = { SystemClock.monotonicMilliseconds }
+        monotonicTime = { SystemClock.monotonicTime }
         rawMilliseconds = { SystemClock.rawMilliseconds }
         let ticks: UInt64 = 1 << 30
         nanosecondsPerTick = Double(TickScale().nanoseconds(ticks)) / Double(ticks)
         shiftWallClock = { SimulatedFaults.shiftWallClock(milliseconds: $0) }
         simulateDisk = { SimulatedFaults.setDisk(isFull: $0) }
-        hangDisk = { SystemDisk.hangEndMilliseconds.store(SystemClock.monotonicMilliseconds + $0, ordering: .relaxed) }
+        hangDisk = {
+            SystemDisk.hangEndMilliseconds.store((SystemClock.monotonicTime + $0).milliseconds, ordering: .relaxed)
+        }
         descriptorShortage = { MachineFacts.descriptorShortage }
         freeDescriptorCount = {
             // The kernel hands out the lowest free descriptor, so all below it are in use.

@@ -124,9 +124,9 @@ final class ProcessState: Sendable {
 
     /// Whether every loop has ticked within two seconds, or is waiting for the disk, which a restart would not cure.
     var allLoopsTurn: Bool {
-        let oldest = SystemClock.monotonicMilliseconds - 2000
+        let oldest = SystemClock.monotonicTime - 2000
         return counters.allSatisfy {
-            $0.isAtDisk.load(ordering: .acquiring) || $0.tickMilliseconds.load(ordering: .relaxed) > oldest
+            $0.isAtDisk.load(ordering: .acquiring) || $0.lastTick > oldest
         }
     }
 
@@ -171,8 +171,8 @@ final class ProcessState: Sendable {
 
     func takeRewriteRequests() -> [PendingReply] { rewriteRequests.withLock { exchange(&$0, with: []) } }
 
-    func pause(_ steadyMilliseconds: Int64) -> LoopConditions.Pause {
-        guard pausedUntil.load(ordering: .acquiring) > steadyMilliseconds else { return .off }
+    func pause(_ now: MonotonicTime) -> LoopConditions.Pause {
+        guard MonotonicTime(milliseconds: pausedUntil.load(ordering: .acquiring)) > now else { return .off }
         return pausesWritesOnly.load(ordering: .relaxed) ? .writes : .all
     }
 }
@@ -214,6 +214,7 @@ final class LoopCounters: Sendable {
     let migrationGeneration = Atomic<UInt64>(0)
     /// The monotonic time of the last tick.
     let tickMilliseconds = Atomic<Int64>(.max)
+    var lastTick: MonotonicTime { MonotonicTime(milliseconds: tickMilliseconds.load(ordering: .relaxed)) }
     let inputBufferBytesMax = Atomic<Int>(0)
     let outputBufferBytesMax = Atomic<Int>(0)
 
@@ -249,6 +250,6 @@ final class Stop: Sendable {
 extension LoopCounters {
     var hangsAtDisk: Bool {
         isAtDisk.load(ordering: .relaxed)
-            && tickMilliseconds.load(ordering: .relaxed) < SystemClock.monotonicMilliseconds - 500
+            && lastTick < SystemClock.monotonicTime - 500
     }
 }

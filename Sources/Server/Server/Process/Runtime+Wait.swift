@@ -1,4 +1,5 @@
 /// The main thread while the loops serve: it waits for signals and requests, and shuts the process down cleanly.
+import A2Base
 import A2Commands
 import A2Membership
 import A2NodeState
@@ -18,25 +19,25 @@ extension Runtime {
 
     private struct Drain {
         let reason: String
-        let sinceMilliseconds: Int64
+        let since: MonotonicTime
         /// When the clients were drained or timed out, and the hand-over to peers began.
-        var handOverMilliseconds: Int64?
+        var handOverStart: MonotonicTime?
 
-        var untilMilliseconds: Int64 {
-            handOverMilliseconds.map { $0 + handOverMillisecondsMax } ?? sinceMilliseconds + drainMillisecondsMax
+        var until: MonotonicTime {
+            handOverStart.map { $0 + handOverMillisecondsMax } ?? since + drainMillisecondsMax
         }
     }
 
     /// Waits for a signal or SHUTDOWN, then drains. Returns the exit code.
     func waitForTheEnd(_ operations: Operations) -> Int32 {
         var drain: Drain?
-        var pollMilliseconds: Int64?
+        var nextPoll: MonotonicTime?
         while true {
-            let beat = operations.beat(nowMilliseconds: SystemClock.monotonicMilliseconds)
-            let check = operations.watchHealth(nowMilliseconds: SystemClock.monotonicMilliseconds)
+            let beat = operations.beat(now: SystemClock.monotonicTime)
+            let check = operations.watchHealth(now: SystemClock.monotonicTime)
             wait(
                 until: [
-                    beat, check, operations.watchCertificates(), pollMilliseconds.take() ?? drain?.untilMilliseconds,
+                    beat, check, operations.watchCertificates(), nextPoll.take() ?? drain?.until,
                 ].compactMap { $0 }.min())
             stop.wakeUp.clear()
             let second = answerSignals(operations, isDraining: drain != nil)
@@ -45,37 +46,37 @@ extension Runtime {
             operations.startBackupsIfScheduled()
             let request = stop.current
             if request.kind == .none { continue }
-            let now = SystemClock.monotonicMilliseconds
+            let now = SystemClock.monotonicTime
             if drain == nil {
-                drain = Drain(reason: request.reason, sinceMilliseconds: now)
+                drain = Drain(reason: request.reason, since: now)
                 operations.announceShutdown(request.reason)
                 shared.node.scripts.isClosed.store(true, ordering: .relaxed)
                 if request.kind == .graceful { beginDrain() }
             }
             // Keep the peer thread running until the keyspaces are handed over, because the links for votes end with
             // it.
-            if let drain, drain.handOverMilliseconds == nil, second == nil, request.kind == .graceful,
-                shared.voting.isHandingOver(sinceMilliseconds: drain.sinceMilliseconds)
+            if let drain, drain.handOverStart == nil, second == nil, request.kind == .graceful,
+                shared.voting.isHandingOver(since: drain.since)
             {
-                pollMilliseconds = now + 5
+                nextPoll = now + 5
                 continue
             }
-            if drain?.handOverMilliseconds == nil, let until = drain?.untilMilliseconds,
+            if drain?.handOverStart == nil, let until = drain?.until,
                 shared.loopsRunning.load(ordering: .acquiring) == 0 || now >= until
             {
-                drain?.handOverMilliseconds = now
+                drain?.handOverStart = now
                 shared.peers.mailbox.post(.end)
             }
             guard let drain else { continue }
             let isOver =
-                drain.handOverMilliseconds != nil
-                && (!shared.peers.isRunning.load(ordering: .acquiring) || now >= drain.untilMilliseconds)
+                drain.handOverStart != nil
+                && (!shared.peers.isRunning.load(ordering: .acquiring) || now >= drain.until)
             if second != nil || request.kind == .immediate || isOver {
                 if second == nil {
                     shared.voting.end { pause(milliseconds: 5) }
                     endLog()
                 }
-                operations.announceEnd(second?.reason ?? drain.reason, sinceMilliseconds: drain.sinceMilliseconds)
+                operations.announceEnd(second?.reason ?? drain.reason, since: drain.since)
                 return second?.status ?? request.status
             }
         }
@@ -86,9 +87,9 @@ extension Runtime {
         guard let log = shared.log else { return }
         log.snapshots.end()
         log.mailbox.post(.end)
-        let end = SystemClock.monotonicMilliseconds + Self.logMillisecondsMax
+        let end = SystemClock.monotonicTime + Self.logMillisecondsMax
         while log.isRunning.load(ordering: .acquiring) || log.snapshots.isRunning.load(ordering: .acquiring),
-            SystemClock.monotonicMilliseconds < end
+            SystemClock.monotonicTime < end
         {
             pause(milliseconds: 20)
         }
@@ -99,9 +100,9 @@ extension Runtime {
         stop.wakeUp.clear()
     }
 
-    private func wait(until milliseconds: Int64?) {
-        let now = SystemClock.monotonicMilliseconds
-        _ = poller.wait(timeoutMilliseconds: milliseconds.map { Int(max($0 - now, 0)) } ?? -1)
+    private func wait(until time: MonotonicTime?) {
+        let now = SystemClock.monotonicTime
+        _ = poller.wait(timeoutMilliseconds: time.map { Int(max($0 - now, 0)) } ?? -1)
     }
 
     /// Handles the pending signals. If SIGINT or SIGTERM arrives during the shutdown, which means not to wait for

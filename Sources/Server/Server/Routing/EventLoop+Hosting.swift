@@ -117,7 +117,7 @@ extension EventLoop {
         case .remote:
             // The command is cancelled even if it has not blocked there yet, because it may be waiting for the very
             // handover that has sent this cancellation.
-            return routing.remote.unblock(client.connection.session.pointee.id, .timeout, now: steadyMilliseconds)
+            return routing.remote.unblock(client.connection.session.pointee.id, .timeout, now: monotonicTime)
         default:
             cancelWait(of: client.connection, .timeout)
             return

@@ -81,7 +81,7 @@ extension EventLoop {
                 command, arguments, for: .keyspace(keyspace), from: connection.caller, executor: &executor)
         }
         session.pointee.strong.gathered = nil
-        connection.pointee.askedAgainSinceMilliseconds = 0
+        connection.pointee.askedAgainSince = .zero
         return effect
     }
 
@@ -98,8 +98,8 @@ extension EventLoop {
     private func deliver(_ event: RemoteSession.Event, to connection: UnsafeMutablePointer<ClientConnection>) {
         let client = connection.session.pointee.place
         switch event {
-        case .blocked(let untilMilliseconds):
-            scheduler.suspend(connection, for: .remote(isBlocked: true), untilMilliseconds: untilMilliseconds)
+        case .blocked(let until):
+            scheduler.suspend(connection, for: .remote(isBlocked: true), until: until)
             sockets.sendDeferredPushes(connection)
             if let hosted = connection.pointee.hosted { updateWait(of: hosted) }
             if connection.pointee.peerHasClosed || connection.pointee.hasEnded || connection.pointee.closesAfterReply {
@@ -159,14 +159,14 @@ extension EventLoop {
         if routing.keyspaces.hasMessages { routing.sendStrongMessages() }
         if scheduler.isStopping { drainHosted() }
         if spread.isInUse { spread.publish() }
-        guard let catalog = routing.catalog, catalog.isDue(now: steadyMilliseconds) else { return }
+        guard let catalog = routing.catalog, catalog.isDue(now: monotonicTime) else { return }
         let mayWrite = takesWrites
-        catalog.step(&executor, mayWrite: mayWrite, now: steadyMilliseconds)
+        catalog.step(&executor, mayWrite: mayWrite, now: monotonicTime)
     }
 
     private func stepSource() {
-        routing.source.adoptMigration(now: steadyMilliseconds)
-        routing.source.step(poller, now: steadyMilliseconds)
+        routing.source.adoptMigration(now: monotonicTime)
+        routing.source.step(poller, now: monotonicTime)
         if routing.source.takeHasNewStance() {
             caches.invalidateAll()
             resumePaused()
@@ -185,13 +185,13 @@ extension EventLoop {
                 waiter.command.forEach {
                     routing.remote.append($0, $1, for: destination, from: connection.caller, executor: &executor)
                 }
-                routing.sendBatch(of: connection, waitedMilliseconds: steadyMilliseconds - waiter.startMilliseconds)
+                routing.sendBatch(of: connection, waitedMilliseconds: monotonicTime - waiter.start)
             }
         }
     }
 
     func adoptPlacement() {
-        if let change = spread.adoptView(now: steadyMilliseconds) {
+        if let change = spread.adoptView(now: monotonicTime) {
             routing.isInUse = true
             routing.links.requestLinks()
             if change.hasBecomeSpread { endWaitsOfUnspreadClients() }

@@ -36,12 +36,12 @@ final class HostedClient: SocketlessClient, ProtocolDriver {
     /// since.
     fileprivate var isMuted = false
 
-    init(_ key: Key, address: [UInt8], shared: ProcessState, nowMilliseconds: Int64) {
+    init(_ key: Key, address: [UInt8], shared: ProcessState, now: MonotonicTime) {
         self.key = key
         node = shared.node
         super.init(
             libraryName: "a2-forwarded", address: String(decoding: address, as: UTF8.self), shared: shared,
-            nowMilliseconds: nowMilliseconds)
+            now: now)
         connection.session.pointee.isAuthenticated = true
         connection.session.pointee.spread.isHosted = true
         connection.session.pointee.spread.loopbackClient = isRemote ? nil : key.id
@@ -89,7 +89,7 @@ final class HostedClients {
             noteClosed(known)
         }
         let client = HostedClient(
-            key, address: address, shared: sockets.shared, nowMilliseconds: sockets.steadyMilliseconds)
+            key, address: address, shared: sockets.shared, now: sockets.monotonicTime)
         sockets.attach(client.connection)
         clients[key] = client
         return client
@@ -98,7 +98,7 @@ final class HostedClients {
     func open(_ key: HostedClient.Key, for request: ForwardedRequest) -> HostedClient {
         let client = open(key, address: request.clientAddress)
         client.phase = .running
-        client.connection.pointee.lastActiveMilliseconds = sockets.steadyMilliseconds
+        client.connection.pointee.lastActive = sockets.monotonicTime
         // Discard any quorum catch-up left from the last request: it is too old for this one.
         client.connection.pointee.quorum = nil
         return client
@@ -114,7 +114,7 @@ final class HostedClients {
         messages.append((key.link, ForwardedMessage(id: key.id, content)))
     }
 
-    func answerHandovers(now: Int64, versions: (Int) -> VersionVector?) {
+    func answerHandovers(now: MonotonicTime, versions: (Int) -> VersionVector?) {
         messages += handovers.answers(now: now, versions: versions)
     }
 

@@ -78,7 +78,7 @@ extension LoopRouting {
     func reportPhase(blocked: BlockedClients) {
         let migration = source.migration
         if migration.stance != .serves {
-            guard remote.divert(migration, now: steadyMilliseconds), !isWritingMigratedKeys,
+            guard remote.divert(migration, now: monotonicTime), !isWritingMigratedKeys,
                 blocked.isSettled(among: connections), migration.stance != .holds || source.isDrained
             else { return }
         }

@@ -64,7 +64,7 @@ final class LoopRouting {
         catalog = index == 0 ? CatalogDriver(shared) : nil
     }
 
-    var steadyMilliseconds: Int64 { scheduler.nowMilliseconds }
+    var monotonicTime: MonotonicTime { scheduler.now }
 
     // MARK: Commands
 
@@ -86,7 +86,7 @@ final class LoopRouting {
     /// Suspends the client until its open batch has completed.
     func sendBatch(of connection: UnsafeMutablePointer<ClientConnection>, waitedMilliseconds: Int64 = 0) {
         isInUse = true
-        remote.send(from: connection.caller, waitedMilliseconds: waitedMilliseconds, now: steadyMilliseconds)
+        remote.send(from: connection.caller, waitedMilliseconds: waitedMilliseconds, now: monotonicTime)
         scheduler.suspend(connection, for: .remote(isBlocked: false))
     }
 
@@ -94,7 +94,7 @@ final class LoopRouting {
     @inline(never)
     func migration(for session: UnsafeMutablePointer<Session>) -> MigrationView? {
         guard !session.pointee.spread.isHosted || session.pointee.spread.isRoutedAgain else { return nil }
-        source.adoptMigration(now: steadyMilliseconds)
+        source.adoptMigration(now: monotonicTime)
         return source.migration
     }
 
@@ -106,29 +106,29 @@ final class LoopRouting {
 
     var isIdle: Bool { remote.isIdle && keyspaces.isIdle && !hasOutput }
 
-    var nextMilliseconds: Int64 {
-        if hasOutput { return 0 }
-        let destinations = min(homes.nextTickMilliseconds, keyspaces.nextTickMilliseconds, source.nextTickMilliseconds)
-        return min(destinations, min(nextLinkMilliseconds, catalog?.nextStepMilliseconds ?? .max))
+    var nextDue: MonotonicTime {
+        if hasOutput { return .zero }
+        let destinations = min(homes.nextTick, keyspaces.nextTick, source.nextTick)
+        return min(destinations, min(nextLink, catalog?.nextStep ?? .distantFuture))
     }
 
-    private var nextLinkMilliseconds: Int64 {
-        min(links.nextMilliseconds, hosted.handovers.isIdle ? .max : steadyMilliseconds + Self.handoverPollMilliseconds)
+    private var nextLink: MonotonicTime {
+        min(links.nextDue, hosted.handovers.isIdle ? .distantFuture : monotonicTime + Self.handoverPollMilliseconds)
     }
 
     var linkWaitMilliseconds: Int {
-        Int(min(max(nextLinkMilliseconds - steadyMilliseconds, 0), DirectLinkTable.sweepMilliseconds))
+        Int(min(max(nextLink - monotonicTime, 0), DirectLinkTable.sweepMilliseconds))
     }
 
     func tick() {
         isInUse = true
-        keyspaces.tick(now: steadyMilliseconds)
-        homes.tick(now: steadyMilliseconds, isBusyHere: spread.hasScriptJobs)
+        keyspaces.tick(now: monotonicTime)
+        homes.tick(now: monotonicTime, isBusyHere: spread.hasScriptJobs)
     }
 
     /// Handles a mailbox message about links, strong keyspaces or a migration, and ignores any other.
     func take(_ message: LoopMessage, _ poller: borrowing Poller) {
-        let now = steadyMilliseconds
+        let now = monotonicTime
         switch message {
         case .peers(let peers): return links.follow(peers)
         case .link(let link): links.adopt(link, poller, now: now)
@@ -149,18 +149,18 @@ final class LoopRouting {
     /// Takes what the loop must do for clients whose forwarded commands have progressed. `hasLostTracking` means that
     /// writes to tracked keys may have gone unreported. Also marks the links of silent nodes as suspected.
     func takeRemoteEvents() -> (events: [(client: ClientAddress, event: RemoteSession.Event)], hasLostTracking: Bool) {
-        let events = remote.takeEvents(now: steadyMilliseconds)
+        let events = remote.takeEvents(now: monotonicTime)
         for link in exchange(&spread.routes.silentLinks, with: []) { links.suspect(link) }
         return (events, exchange(&spread.routes.hasLostTracking, with: false))
     }
 
     func receiveFromLinks() -> [Event] {
         var events: [Event] = []
-        for (link, event) in links.receive(now: steadyMilliseconds) {
+        for (link, event) in links.receive(now: monotonicTime) {
             switch event {
-            case .opened where link.isDialler: homes.linkOpened(link.end, now: steadyMilliseconds)
+            case .opened where link.isDialler: homes.linkOpened(link.end, now: monotonicTime)
             case .opened: events.append(.linkOpened(link.end))
-            case .closed where link.isDialler: homes.linkClosed(link.end, now: steadyMilliseconds)
+            case .closed where link.isDialler: homes.linkClosed(link.end, now: monotonicTime)
             case .closed: events.append(.linkClosed(link.end))
             case .received(.addressed(let bytes)) where !link.hasFailed:
                 if let message = ForwardedMessage(decoding: bytes) {
@@ -182,8 +182,8 @@ final class LoopRouting {
             hosted.post(.reply(ForwardedReply(.stopping)), to: key)
         case .subscribe where isRefused: break
         case .request, .subscribe, .cancel, .release: events.append(.message(message, on: link))
-        case .askVersions, .awaitVersions: hosted.handovers.add(message, from: link, now: steadyMilliseconds)
-        default: homes.receive(message, on: link, now: steadyMilliseconds)
+        case .askVersions, .awaitVersions: hosted.handovers.add(message, from: link, now: monotonicTime)
+        default: homes.receive(message, on: link, now: monotonicTime)
         }
     }
 
@@ -192,7 +192,7 @@ final class LoopRouting {
     /// long.
     func sendForwardedMessages(versions: (Int) -> VersionVector?) -> [Event] {
         var events: [Event] = []
-        if !hosted.handovers.isIdle { hosted.answerHandovers(now: steadyMilliseconds, versions: versions) }
+        if !hosted.handovers.isIdle { hosted.answerHandovers(now: monotonicTime, versions: versions) }
         for (link, message) in hosted.takeMessages() + homes.takeMessages() {
             if link == .loopback {
                 receive(message, on: link, &events)

@@ -20,7 +20,7 @@ final class PlacementFollower {
     private var isRouting = false
     /// The versions of the holdings and of the plan that `routes` follow.
     private var adopted: (holdings: UInt64, plan: UInt64) = (0, 0)
-    private var nextViewMilliseconds: Int64 = 0
+    private var nextView: MonotonicTime = .zero
     private var published: (homes: [UInt8], view: RoutingView)?
     /// By client: the version of the holdings under which its job for the script thread was admitted.
     private var scriptJobs: [UInt64: UInt64] = [:]
@@ -63,13 +63,13 @@ final class PlacementFollower {
 
     /// Updates `routes` from the holdings, the plan and the peers' health, and returns what has changed. Nil if no
     /// update was due, or the data is not spread.
-    func adoptView(now: Int64) -> (hasBecomeSpread: Bool, hasLostPartitions: Bool)? {
+    func adoptView(now: MonotonicTime) -> (hasBecomeSpread: Bool, hasLostPartitions: Bool)? {
         let versions = (node.cluster.holdings.version, node.cluster.plans.version)
-        guard versions != adopted || now >= nextViewMilliseconds || routes.isActive != isRouting else { return nil }
+        guard versions != adopted || now >= nextView || routes.isActive != isRouting else { return nil }
         adopted = versions
         guard isInUse || node.cluster.holdings.isSpread else { return nil }
         isInUse = true
-        nextViewMilliseconds = now + Self.viewMilliseconds
+        nextView = now + Self.viewMilliseconds
         let served = routes.served
         homes.update(RoutingView(node, region: node.settings.text(.region), now: now), now: now)
         let wasRouting = exchange(&isRouting, with: routes.isActive)

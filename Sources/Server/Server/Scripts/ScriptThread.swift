@@ -126,9 +126,9 @@ final class ScriptThread {
     }
 
     private func awaitGrantable(bytes: Int) {
-        let end = SystemClock.monotonicMilliseconds + MemoryGrant.waitMillisecondsMax
+        let end = SystemClock.monotonicTime + MemoryGrant.waitMillisecondsMax
         // The wait is pointless once the grants have ended and writers have filled the room.
-        while shared.node.memory.grantableBytes(for: .work) < bytes, SystemClock.monotonicMilliseconds < end,
+        while shared.node.memory.grantableBytes(for: .work) < bytes, SystemClock.monotonicTime < end,
             !shared.node.memory.isOverLimit || shared.node.memory.grantedBytes > 0
         {
             sleep(milliseconds: 5)

@@ -91,8 +91,8 @@ extension ClientSockets {
 
     func closeOverdueLogins() {
         strangers.removeAll { [connections] in connections[$0] == nil }
-        let oldestMilliseconds = steadyMilliseconds - limits.loginMillisecondsMax
-        for connection in logins.findOverdue(startedBeforeMilliseconds: oldestMilliseconds) {
+        let oldest = monotonicTime - limits.loginMillisecondsMax
+        for connection in logins.findOverdue(startedBefore: oldest) {
             if connection.pointee.handshake != nil {
                 reportHandshake("login-timeout has passed: check the client and the network", connection)
             } else if case .awaited = connection.pointee.loginState {

@@ -71,12 +71,12 @@ extension ClientSockets {
             guard let connection = connections[client], let place = connection.pointee.reservedPlace else { continue }
             let deadline =
                 switch place {
-                case .onTrial: connection.pointee.createdMilliseconds + ReservedPlace.trialMilliseconds
-                case .held: connection.pointee.lastActiveMilliseconds + ReservedPlace.idleMillisecondsMax
+                case .onTrial: connection.pointee.createdAt + ReservedPlace.trialMilliseconds
+                case .held: connection.pointee.lastActive + ReservedPlace.idleMillisecondsMax
                 }
             if !needsReservedPlace(connection) {
                 releaseReservedPlace(of: connection)
-            } else if steadyMilliseconds < deadline || place == .held && connection.pointee.isSuspended {
+            } else if monotonicTime < deadline || place == .held && connection.pointee.isSuspended {
                 reservedClients.append(client)
             } else if connection.pointee.handshake != nil || connection.pointee.closesAfterReply {
                 scheduler.closeLater(connection)

@@ -59,7 +59,7 @@ extension EventLoop {
             _ = executor.follow(route, command, arguments, reply: connection.reply, session: session)
             if let waiter, withdraw(waiter) { return resume(connection) }
             // An element may have been popped for the client meanwhile, which is pushed back once the client has gone.
-            routing.remote.forget(session.pointee.id, now: steadyMilliseconds)
+            routing.remote.forget(session.pointee.id, now: monotonicTime)
             scheduler.endSuspension(of: connection)
             scheduler.closeAfterReply(connection)
         }
@@ -67,7 +67,7 @@ extension EventLoop {
 
     /// Closes a client after it has got the replies to the commands that have run. A blocked command is abandoned.
     func disconnect(_ connection: UnsafeMutablePointer<ClientConnection>) {
-        routing.remote.expel(connection.session.pointee.id, now: steadyMilliseconds)
+        routing.remote.expel(connection.session.pointee.id, now: monotonicTime)
         abandonWait(connection)
         scheduler.closeAfterReply(connection)
     }

@@ -11,18 +11,18 @@ import A2RESP
 struct Invitations: Sendable {
     static let countMax = 255
 
-    private var open: [(invitation: Invitation, endMilliseconds: Int64)] = []
+    private var open: [(invitation: Invitation, end: MonotonicTime)] = []
 
     /// False if too many are open.
-    mutating func add(_ invitation: Invitation, nowMilliseconds: Int64) -> Bool {
-        open.removeAll { $0.endMilliseconds <= nowMilliseconds || $0.invitation.name == invitation.name }
+    mutating func add(_ invitation: Invitation, now: MonotonicTime) -> Bool {
+        open.removeAll { $0.end <= now || $0.invitation.name == invitation.name }
         guard open.count < Self.countMax else { return false }
-        open.append((invitation, nowMilliseconds + invitation.lifetimeMilliseconds))
+        open.append((invitation, now + invitation.lifetimeMilliseconds))
         return true
     }
 
-    mutating func redeem(secretDigest: [UInt8], nowMilliseconds: Int64) -> Invitation? {
-        open.removeAll { $0.endMilliseconds <= nowMilliseconds }
+    mutating func redeem(secretDigest: [UInt8], now: MonotonicTime) -> Invitation? {
+        open.removeAll { $0.end <= now }
         let place = open.firstIndex { HMAC.areEqual($0.invitation.secretDigest, secretDigest) }
         return place.map { open.remove(at: $0).invitation }
     }
@@ -30,10 +30,10 @@ struct Invitations: Sendable {
 
 extension ProcessState {
     func invite(
-        _ invitation: Invitation, from connection: UnsafeMutablePointer<ClientConnection>, nowMilliseconds: Int64
+        _ invitation: Invitation, from connection: UnsafeMutablePointer<ClientConnection>, now: MonotonicTime
     ) {
         guard let secrets else { return connection.reply.pointee.error("ERR this node has no peer-key-file") }
-        guard secrets.invitations.withLock({ $0.add(invitation, nowMilliseconds: nowMilliseconds) }) else {
+        guard secrets.invitations.withLock({ $0.add(invitation, now: now) }) else {
             return connection.reply.pointee.error("ERR too many open invitations")
         }
         logger.notice(
@@ -45,8 +45,8 @@ extension ProcessState {
         secretDigest: [UInt8], key: PublicKey, from connection: UnsafeMutablePointer<ClientConnection>,
         reply: PendingReply
     ) {
-        let now = SystemClock.monotonicMilliseconds
-        let found = secrets?.invitations.withLock { $0.redeem(secretDigest: secretDigest, nowMilliseconds: now) }
+        let now = SystemClock.monotonicTime
+        let found = secrets?.invitations.withLock { $0.redeem(secretDigest: secretDigest, now: now) }
         guard let found else {
             node.users.audit.addFailedLogin(
                 user: "(invitation)", connection.session.pointee, nowMilliseconds: SystemClock.wallMilliseconds)

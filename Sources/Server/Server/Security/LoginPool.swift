@@ -8,13 +8,13 @@ import A2NodeState
 enum LoginState {
     case awaited
     /// The client last used a service that needs no password at this time, on the monotonic clock.
-    case usedPublicService(atMilliseconds: Int64)
+    case usedPublicService(at: MonotonicTime)
     /// The client has logged in, or needs no password for anything.
     case complete
 
-    mutating func notePublicService(atMilliseconds: Int64) {
+    mutating func notePublicService(at: MonotonicTime) {
         if case .complete = self { return }
-        self = .usedPublicService(atMilliseconds: atMilliseconds)
+        self = .usedPublicService(at: at)
     }
 }
 
@@ -84,15 +84,15 @@ struct LoginPool {
 
     /// Updates all members, and returns those that connected, or last used a public service, before the given time and
     /// have not logged in.
-    mutating func findOverdue(startedBeforeMilliseconds: Int64) -> [UnsafeMutablePointer<ClientConnection>] {
+    mutating func findOverdue(startedBefore: MonotonicTime) -> [UnsafeMutablePointer<ClientConnection>] {
         let connections = members.sorted { $0.key < $1.key }.map(\.value.connection)
         for connection in connections { update(connection) }
         return connections.filter { connection in
             // A pause or a slow disk is not the client's delay.
             if connection.pointee.isSuspended || connection.pointee.isAwaitingSync { return false }
             return switch connection.pointee.loginState {
-            case .awaited: connection.pointee.createdMilliseconds < startedBeforeMilliseconds
-            case .usedPublicService(let atMilliseconds): atMilliseconds < startedBeforeMilliseconds
+            case .awaited: connection.pointee.createdAt < startedBefore
+            case .usedPublicService(let at): at < startedBefore
             case .complete: false
             }
         }

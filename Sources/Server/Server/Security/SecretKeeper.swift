@@ -33,7 +33,7 @@ struct SecretKeeper: Sendable {
     private var key: KeyPair
     /// The secrets from which `trust.secretKeys` were derived, which is slow.
     private var secrets: [[UInt8]] = []
-    private var nextObstacleCheckMilliseconds: Int64 = 0
+    private var nextObstacleCheck: MonotonicTime = .zero
 
     private var listPath: String { keyPath + ".known" }
     private var records: ClusterRecordRegistry { node.cluster.records }
@@ -97,15 +97,15 @@ struct SecretKeeper: Sendable {
                 if try keeper.rotator.follow(secret, in: current, key: keeper.key) {
                     // Discard the open invitations, because they contain the former secrets.
                     keeper.control.invitations.withLock { $0 = Invitations() }
-                    keeper.nextObstacleCheckMilliseconds = 0
+                    keeper.nextObstacleCheck = .zero
                 }
             }
         }
         attempt(Option.peerSecretFile.name, value: nil) { try $0.readSecrets() }
         trust.ownKey = key
         trust.demandsInvitation = node.settings.demandsInvitation
-        guard SystemClock.monotonicMilliseconds >= nextObstacleCheckMilliseconds else { return }
-        nextObstacleCheckMilliseconds = SystemClock.monotonicMilliseconds + 30_000
+        guard SystemClock.monotonicTime >= nextObstacleCheck else { return }
+        nextObstacleCheck = SystemClock.monotonicTime + 30_000
         for secret in Rotation.Secret.allCases {
             let obstacle = rotator.obstacle(to: secret)
             records.rotationObstacles.withLock { $0[secret] = obstacle }

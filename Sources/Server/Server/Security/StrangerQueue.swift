@@ -3,6 +3,7 @@
 /// Anyone who reaches a port can ask for a TLS handshake or a page of metrics, and either costs as much as hundreds of
 /// commands. So such work waits here, and gets a short slice of a turn and at most half of the thread's time. Hosts take
 /// turns, and so do the stages within a host, so that a flood does not keep out a probe, a login or a member.
+import A2Base
 import A2OS
 
 struct StrangerQueue<Member> {
@@ -38,10 +39,11 @@ struct StrangerQueue<Member> {
     var isEmpty: Bool { order.isEmpty }
     var count: Int { members.values.reduce(0) { $0 + $1.count } }
 
-    /// The monotonic time of the next slice; `.max` if there is no work.
-    var dueMilliseconds: Int64 {
-        if isEmpty { return .max }
-        return paidUntilNanoseconds <= SystemClock.monotonicNanoseconds ? 0 : paidUntilNanoseconds / 1_000_000 + 1
+    /// The monotonic time of the next slice; `.distantFuture` if there is no work.
+    var due: MonotonicTime {
+        if isEmpty { return .distantFuture }
+        if paidUntilNanoseconds <= SystemClock.monotonicNanoseconds { return .zero }
+        return MonotonicTime(milliseconds: paidUntilNanoseconds / 1_000_000 + 1)
     }
 
     /// The caller adds a connection only once. One that has closed meanwhile is still returned by `next`.

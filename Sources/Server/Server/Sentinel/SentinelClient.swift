@@ -45,7 +45,7 @@ final class SentinelClient {
         if hasGivenPassword { return .complete }
         guard isAdmitted else { return .awaited }
         if node.users.standard.admitsAll { return .complete }
-        return .usedPublicService(atMilliseconds: SystemClock.monotonicMilliseconds)
+        return .usedPublicService(at: SystemClock.monotonicTime)
     }
 
     private var isAdmitted: Bool { hasGivenPassword || node.settings.text(.sentinelPassword).isEmpty }

@@ -30,17 +30,17 @@ final class CatalogDriver {
 
     private var isInUse: Bool { shared.node.cluster.keyspaces.generation != 0 || !tickets.isEmpty }
 
-    var nextStepMilliseconds: Int64 { isInUse ? keeper.nextStepMilliseconds : .max }
+    var nextStep: MonotonicTime { isInUse ? keeper.nextStep : .distantFuture }
 
-    func isDue(now: Int64) -> Bool { isInUse && keeper.isDue(now: now) }
+    func isDue(now: MonotonicTime) -> Bool { isInUse && keeper.isDue(now: now) }
 
-    func submit(_ request: KeyspaceRequest, _ reply: @escaping (String) -> Void, now: Int64) {
+    func submit(_ request: KeyspaceRequest, _ reply: @escaping (String) -> Void, now: MonotonicTime) {
         lastTicket += 1
         tickets[lastTicket] = reply
         keeper.submit(request, ticket: lastTicket, now: now)
     }
 
-    func step(_ executor: inout Executor<PartitionLocks>, mayWrite: Bool, now: Int64) {
+    func step(_ executor: inout Executor<PartitionLocks>, mayWrite: Bool, now: MonotonicTime) {
         keeper.step(&executor, adoptedGeneration: shared.followedKeyspaceGeneration, mayWrite: mayWrite, now: now)
         keeper.conversions.unstarted.removeAll { Converter.start($0, MigrationHost(shared)) }
         if exchange(&keeper.wantsSync, with: false), shared.node.diskGate == nil { shared.log?.mailbox.post(.sync) }

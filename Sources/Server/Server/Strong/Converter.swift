@@ -22,12 +22,12 @@ final class Converter {
     private let definition: KeyspaceDefinition
     private let client: DirectClient<HostLocking>
     private let faults = StrongFaults.injected
-    private let startMilliseconds = SystemClock.monotonicMilliseconds
+    private let start = SystemClock.monotonicTime
     private var report: ConversionReport
     private var state = ConversionState()
     private var copiers: [UInt8] = []
     private var swept = PartitionSet()
-    private var fullSinceMilliseconds: Int64?
+    private var fullSince: MonotonicTime?
     /// The CRDT keys of the partitions that this node copies in an adoption.
     private var source: KeyCopier?
     /// Notices a flush, which fails the attempt, because it would remove only one of a key's CRDT and strong copies.
@@ -171,16 +171,16 @@ final class Converter {
     /// Fails the attempt if memory is too full for a second copy of the keys: at once, or after a while if the tier or
     /// eviction may make room. Copying pauses meanwhile, but only before the freeze.
     private func checkMemory() {
-        let now = SystemClock.monotonicMilliseconds
-        fullSinceMilliseconds = node.memory.isFullForStrongKeys ? fullSinceMilliseconds ?? now : nil
-        guard let since = fullSinceMilliseconds else { return }
+        let now = SystemClock.monotonicTime
+        fullSince = node.memory.isFullForStrongKeys ? fullSince ?? now : nil
+        guard let since = fullSince else { return }
         let mayFindRoom = node.memory.hasTier || node.memory.evictionPolicy != .noEviction
         if !mayFindRoom || node.memory.stallsPeers || now - since > Self.memoryWaitMillisecondsMax {
             fail("maxmemory leaves no room for a second copy of the keys")
         }
     }
 
-    private var awaitsMemory: Bool { fullSinceMilliseconds != nil && state.phase != .frozen }
+    private var awaitsMemory: Bool { fullSince != nil && state.phase != .frozen }
 
     private func adopt(_ answer: OwnerAnswer) {
         let copied = state.partitions(copiedBy: node.id)
@@ -213,7 +213,7 @@ final class Converter {
             host.noteCopied(id)
             if mayFreeze { report.stage = .caughtUp }
         } else if report.order.isForced
-            || SystemClock.monotonicMilliseconds - startMilliseconds >= Self.trialMilliseconds
+            || SystemClock.monotonicTime - start >= Self.trialMilliseconds
         {
             report.stage = .caughtUp
         }
@@ -245,9 +245,9 @@ final class Converter {
     /// Deletes hidden keys that have arrived after the last cleanup, as those of an expelled copier can. Returns false
     /// if it has stopped early because a report to the owner is due.
     private func sweep(_ partitions: PartitionSet) -> Bool {
-        let end = SystemClock.monotonicMilliseconds + 1000
+        let end = SystemClock.monotonicTime + 1000
         for partition in partitions.subtracting(swept).array where !faults.contains(.skipsCleanup) {
-            guard SystemClock.monotonicMilliseconds < end, deleteHiddenKeys(in: partition) else { return false }
+            guard SystemClock.monotonicTime < end, deleteHiddenKeys(in: partition) else { return false }
             swept.insert(partition)
         }
         return true
@@ -314,9 +314,9 @@ final class Converter {
     /// Waits until `isReady`, but returns false after three seconds, before the owner would consider this member
     /// silent.
     private func waitBriefly(until isReady: () -> Bool) -> Bool {
-        let end = SystemClock.monotonicMilliseconds + 3000
+        let end = SystemClock.monotonicTime + 3000
         while !isReady() {
-            if SystemClock.monotonicMilliseconds > end { return false }
+            if SystemClock.monotonicTime > end { return false }
             MigrationHost.sleep(milliseconds: 1)
         }
         return true

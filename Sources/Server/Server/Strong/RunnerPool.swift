@@ -18,7 +18,7 @@ private final class RunnerSlot: @unchecked Sendable {
     let runner: Runner
     var events: [ConsensusEvent] = []
     /// The time of its next step. Nil while it is queued or on a thread.
-    var dueMilliseconds: Int64? = .max
+    var due: MonotonicTime? = .distantFuture
 
     init(_ id: KeyspaceID) { runner = Runner(id) }
 }
@@ -29,8 +29,8 @@ private struct RunQueue: Sendable {
     var sleepers: [WakeUp] = []
     private(set) var slots: [RunnerSlot] = []
     private(set) var ready = Fifo<RunnerSlot>()
-    /// A lower bound on the `dueMilliseconds` of the slots.
-    private(set) var dueMilliseconds = Int64.max
+    /// A lower bound on the `due` of the slots.
+    private(set) var due = MonotonicTime.distantFuture
     private var slotsByID: [KeyspaceID: RunnerSlot] = [:]
 
     mutating func add(_ event: ConsensusEvent) {
@@ -47,13 +47,13 @@ private struct RunQueue: Sendable {
 
     private mutating func add(_ event: ConsensusEvent, to slot: RunnerSlot) {
         slot.events.append(event)
-        if slot.dueMilliseconds.take() != nil { ready.append(slot) }
+        if slot.due.take() != nil { ready.append(slot) }
     }
 
-    mutating func take(now: Int64) -> RunnerSlot? {
-        if now >= dueMilliseconds {
-            dueMilliseconds = .max
-            for slot in slots { if let due = slot.dueMilliseconds.take() { schedule(slot, at: due, now: now) } }
+    mutating func take(now: MonotonicTime) -> RunnerSlot? {
+        if now >= self.due {
+            self.due = .distantFuture
+            for slot in slots { if let due = slot.due.take() { schedule(slot, at: due, now: now) } }
         }
         guard let slot = ready.first else { return nil }
         ready.removeFirst()
@@ -61,18 +61,18 @@ private struct RunQueue: Sendable {
         return slot
     }
 
-    mutating func putBack(_ slot: RunnerSlot, now: Int64) {
+    mutating func putBack(_ slot: RunnerSlot, now: MonotonicTime) {
         busyThreadCount -= 1
         guard slot.events.isEmpty else { return ready.append(slot) }
-        guard slot.runner.state == nil else { return schedule(slot, at: slot.runner.nextStepMilliseconds, now: now) }
+        guard slot.runner.state == nil else { return schedule(slot, at: slot.runner.nextStep, now: now) }
         slots.removeAll { $0 === slot }
         slotsByID[slot.runner.id] = nil
     }
 
-    private mutating func schedule(_ slot: RunnerSlot, at due: Int64, now: Int64) {
+    private mutating func schedule(_ slot: RunnerSlot, at due: MonotonicTime, now: MonotonicTime) {
         guard due > now else { return ready.append(slot) }
-        slot.dueMilliseconds = due
-        dueMilliseconds = min(dueMilliseconds, due)
+        slot.due = due
+        self.due = min(self.due, due)
     }
 }
 
@@ -185,26 +185,26 @@ final class RunnerPool: Sendable {
             node: node, locking: KeyspaceLocking(locks), statistics: statistics,
             random: SeededRandom(seed: Entropy.seed))
         var finished: RunnerSlot?
-        var tickDueMilliseconds = Int64.min
+        var tickDue = MonotonicTime.distantPast
         while true {
-            let steady = SystemClock.monotonicMilliseconds
-            if steady >= tickDueMilliseconds {
+            let steady = SystemClock.monotonicTime
+            if steady >= tickDue {
                 // Align the tick to a multiple of the interval, as the ticks of the keyspaces are.
-                tickDueMilliseconds = (steady / Self.tickMilliseconds + 1) * Self.tickMilliseconds
+                tickDue = steady.nextMultiple(ofMilliseconds: Self.tickMilliseconds)
                 executor.tick()
             }
             if let turn = nextTurn(after: finished.take(), wakeUp, now: steady) {
                 run(turn, executor)
                 finished = turn.slot
             } else {
-                wakeUp.wait(timeoutMilliseconds: Int(tickDueMilliseconds - steady))
+                wakeUp.wait(timeoutMilliseconds: Int(tickDue - steady))
                 wakeUp.clear()
             }
         }
     }
 
     /// Puts `finished` back and takes the next runner. If none is due, it lists the thread as sleeping and returns nil.
-    private func nextTurn(after finished: RunnerSlot?, _ wakeUp: WakeUp, now: Int64) -> Turn? {
+    private func nextTurn(after finished: RunnerSlot?, _ wakeUp: WakeUp, now: MonotonicTime) -> Turn? {
         let (turn, reinforcement): (Turn?, Reinforcement) = queue.withLock { queue in
             if let finished { queue.putBack(finished, now: now) } else { queue.sleepers.removeAll { $0 === wakeUp } }
             guard let slot = queue.take(now: now) else {

@@ -127,11 +127,11 @@ final class VotingControl: Sendable {
 
     /// The loop of the disk thread. The requests that arrive during one sync share the next.
     private func serve(_ store: StrongStore) throws(StorageError) {
-        var maintenanceMilliseconds = Int64.min
+        var nextMaintenance = MonotonicTime.distantPast
         var scrubs = ScrubSchedule()
         while true {
-            if case let now = SystemClock.monotonicMilliseconds, now >= maintenanceMilliseconds {
-                maintenanceMilliseconds = now + 1000
+            if case let now = SystemClock.monotonicTime, now >= nextMaintenance {
+                nextMaintenance = now + 1000
                 if scrubs.takeDue(intervalSeconds: host.scrubSeconds()) { store.beginScrub() }
                 let history = host.directory.map { host.retention(MachineFacts.diskUsedPercent($0) ?? 0) }
                 try store.maintain(history?.retention)
@@ -167,10 +167,10 @@ final class VotingControl: Sendable {
     }
 
     /// Whether a stop that began at this time still waits for hand-overs.
-    func isHandingOver(sinceMilliseconds: Int64) -> Bool {
+    func isHandingOver(since: MonotonicTime) -> Bool {
         isStarted.load(ordering: .acquiring) && isRetiring.load(ordering: .relaxed)
             && !hasRetired.load(ordering: .acquiring)
-            && SystemClock.monotonicMilliseconds < sinceMilliseconds + retireMillisecondsMax
+            && SystemClock.monotonicTime < since + retireMillisecondsMax
     }
 
     /// Tells the disk thread to close the keyspaces' logs, and waits up to `closeMillisecondsMax` for it. `pause`
@@ -178,7 +178,7 @@ final class VotingControl: Sendable {
     func end(pause: () -> Void) {
         guard isStarted.load(ordering: .acquiring) else { return }
         diskMailbox.post(.end)
-        let end = SystemClock.monotonicMilliseconds + Self.closeMillisecondsMax
-        while isDiskRunning.load(ordering: .acquiring), SystemClock.monotonicMilliseconds < end { pause() }
+        let end = SystemClock.monotonicTime + Self.closeMillisecondsMax
+        while isDiskRunning.load(ordering: .acquiring), SystemClock.monotonicTime < end { pause() }
     }
 }

@@ -15,8 +15,8 @@ final class VotingThread {
     private let consensus: ConsensusNode
     private let poller: Poller
     private let links: DirectLinkTable
-    private var now = SystemClock.monotonicMilliseconds
-    private var statusDueMilliseconds = Int64.min
+    private var now = SystemClock.monotonicTime
+    private var statusDue = MonotonicTime.distantPast
     private var keyspaceCount = 0
     private var holdsVotes = false
     private var isRetiring = false
@@ -52,8 +52,8 @@ final class VotingThread {
         var timeout: Int64 = 0
         while true {
             let count = poller.wait(timeoutMilliseconds: Int(timeout))
-            now = SystemClock.monotonicMilliseconds
-            consensus.begin(nowMilliseconds: now, unixMilliseconds: SystemClock.wallMilliseconds)
+            now = SystemClock.monotonicTime
+            consensus.begin(now: now, unixMilliseconds: SystemClock.wallMilliseconds)
             consensus.reportsEntryAge = control.host.reportsEntryAge()
             consensus.setElectionTimeout(milliseconds: control.host.electionMilliseconds())
             consensus.take(.memory(control.host.memory(&memoryGauge)))
@@ -61,7 +61,7 @@ final class VotingThread {
             receive()
             let (output, deadline) = consensus.finish()
             carryOut(output)
-            timeout = max(min(deadline, links.nextMilliseconds) - now, 0)
+            timeout = max(min(deadline, links.nextDue) - now, 0)
         }
     }
 
@@ -109,22 +109,22 @@ final class VotingThread {
         if !output.diskRequests.isEmpty { control.diskMailbox.post(.requests(output.diskRequests)) }
         for event in output.events {
             switch event {
-            case .changed: statusDueMilliseconds = now
+            case .changed: statusDue = now
             // Delay the statuses by the number of keyspaces: a failover changes all their routes, and publishing after
             // each would take quadratic time.
-            case .route: statusDueMilliseconds = min(statusDueMilliseconds, now + Int64(keyspaceCount / 16))
+            case .route: statusDue = min(statusDue, now + Int64(keyspaceCount / 16))
             case .notice(let text): control.host.logger.notice(text)
             case .warning(let text): control.host.logger.warning(text)
             default: break
             }
         }
-        if now >= statusDueMilliseconds { publishStatus() }
+        if now >= statusDue { publishStatus() }
         if !output.events.isEmpty { listener(output.events) }
         if isRetiring { control.hasRetired.store(consensus.hasRetired, ordering: .releasing) }
     }
 
     private func publishStatus() {
-        statusDueMilliseconds = now + Self.statusMilliseconds
+        statusDue = now + Self.statusMilliseconds
         let statuses = consensus.statuses
         control.statuses = statuses
         keyspaceCount = statuses.count

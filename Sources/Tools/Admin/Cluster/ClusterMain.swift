@@ -43,10 +43,10 @@ public enum ClusterMain {
             throw ToolFailure.unreachable("\(reason); \(advice)")
         }
         _ = try connection.ask("A2.INIT")
-        let deadline = SystemClock.monotonicMilliseconds + waitMillisecondsMax
+        let deadline = SystemClock.monotonicTime + waitMillisecondsMax
         var info = try connection.info("a2")
         while !(info["a2_waiting_for"] ?? "").isEmpty {
-            guard SystemClock.monotonicMilliseconds < deadline else {
+            guard SystemClock.monotonicTime < deadline else {
                 throw ToolFailure.refused("\(connection.endpoint) still waits: \(info["a2_waiting_for"] ?? "")")
             }
             MachineFacts.pause(milliseconds: 50)

@@ -43,7 +43,7 @@ struct ClusterRecordChange {
         throws
     {
         try session.store(records)
-        let started = SystemClock.monotonicMilliseconds
+        let started = SystemClock.monotonicTime
         let progress = Progress(tool, "waiting")
         defer { progress.end() }
         func outcome(at member: ClusterSession.Member) throws -> Outcome {
@@ -57,7 +57,7 @@ struct ClusterRecordChange {
                 if records.fields.contains(where: { stored[$0.key, default: ""] != $0.value }) {
                     return .failed("a later change has replaced this one")
                 }
-                if SystemClock.monotonicMilliseconds - started > patienceMilliseconds {
+                if SystemClock.monotonicTime - started > patienceMilliseconds {
                     return .failed("it has not applied the change yet")
                 }
                 let sent =

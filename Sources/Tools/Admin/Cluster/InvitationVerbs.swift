@@ -66,10 +66,10 @@ enum InvitationVerbs {
     /// node's promises, and gets a vote only from a quorum of the others.
     private static func checkQuorums(without old: SurveyedMember, at endpoint: Endpoint) throws {
         let connection = try NodeAccess.connect(endpoint, tool: "cluster")
-        let deadline = SystemClock.monotonicMilliseconds + electionMillisecondsMax
+        let deadline = SystemClock.monotonicTime + electionMillisecondsMax
         while let keyspace = try RemoveVerb.keyspaces(of: old, connection).first(where: { $0["quorum"]?.integer == 0 })
         {
-            guard SystemClock.monotonicMilliseconds < deadline else {
+            guard SystemClock.monotonicTime < deadline else {
                 let name = keyspace["name"]?.text ?? ""
                 throw ToolFailure.refused(
                     "the strong keyspace \(name) has no quorum without \(old.name), and a successor cannot restore it. "

@@ -91,10 +91,10 @@ struct MemberSurvey {
     /// Returns a newer survey, repeated for a few seconds while the member `id` does not answer but peers still report
     /// links to it.
     func withoutStaleLinks(to id: Int) throws -> MemberSurvey {
-        let deadline = SystemClock.monotonicMilliseconds + Self.staleLinkMillisecondsMax
+        let deadline = SystemClock.monotonicTime + Self.staleLinkMillisecondsMax
         var survey = self
         while let found = survey.members.first(where: { $0.id == id }), found.reading == nil, survey.hasLink(found),
-            SystemClock.monotonicMilliseconds < deadline, let endpoint = first.endpoint
+            SystemClock.monotonicTime < deadline, let endpoint = first.endpoint
         {
             MachineFacts.pause(milliseconds: 500)
             survey = try MemberSurvey(endpoint)

@@ -222,7 +222,7 @@ enum RemoveVerb {
     private static func surveyOnceGivenUp(_ member: SurveyedMember, _ first: MemberSurvey, _ tool: Tool) throws
         -> MemberSurvey
     {
-        let deadline = SystemClock.monotonicMilliseconds + detectionMillisecondsMax
+        let deadline = SystemClock.monotonicTime + detectionMillisecondsMax
         var survey = try first.withoutStaleLinks(to: member.id)
         while true {
             if let sign = survey.signOfLife(of: try survey.member("\(member.id)")) { throw refusal(sign) }
@@ -233,7 +233,7 @@ enum RemoveVerb {
                         + "first, or add --force if both are lost")
             }
             if survey.reports(on: member).allSatisfy(\.isGivenUp) { return survey }
-            guard SystemClock.monotonicMilliseconds < deadline, let endpoint = survey.first.endpoint else {
+            guard SystemClock.monotonicTime < deadline, let endpoint = survey.first.endpoint else {
                 throw refusal("some member still hears from \(member.name)")
             }
             MachineFacts.pause(milliseconds: 500)
@@ -243,9 +243,9 @@ enum RemoveVerb {
 
     private static func waitUntilGone(_ member: SurveyedMember, at witness: SurveyedMember) throws {
         let connection = try connect(witness)
-        let deadline = SystemClock.monotonicMilliseconds + drainMillisecondsMax
+        let deadline = SystemClock.monotonicTime + drainMillisecondsMax
         while try connection.askPeers().contains(where: { $0.id == member.id }) {
-            guard SystemClock.monotonicMilliseconds < deadline else {
+            guard SystemClock.monotonicTime < deadline else {
                 throw ToolFailure.unreachable(
                     "\(witness.name) still lists \(member.name) as a member. Check 'a2 status', then run this again"
                 )
@@ -256,9 +256,9 @@ enum RemoveVerb {
 
     private static func waitUntilReplacedAsVoter(_ member: SurveyedMember, at witness: SurveyedMember) throws {
         let connection = try connect(witness)
-        let deadline = SystemClock.monotonicMilliseconds + drainMillisecondsMax
+        let deadline = SystemClock.monotonicTime + drainMillisecondsMax
         while let name = try keyspaces(of: member, connection).first?["name"]?.text {
-            guard SystemClock.monotonicMilliseconds < deadline else {
+            guard SystemClock.monotonicTime < deadline else {
                 throw ToolFailure.unreachable(
                     "\(member.name) has left, but still votes in the strong keyspace \(name). Keep it running until "
                         + "A2.KEYSPACE INFO \(name) no longer lists it")

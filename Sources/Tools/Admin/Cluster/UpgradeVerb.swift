@@ -55,7 +55,7 @@ enum UpgradeVerb {
     /// Raises the format level, and waits until the members that have a link use it. The others adopt it when they
     /// return.
     private static func raise(to target: Int64, _ connection: Connection) throws -> [Row] {
-        let deadline = SystemClock.monotonicMilliseconds + waitMillisecondsMax
+        let deadline = SystemClock.monotonicTime + waitMillisecondsMax
         while true {
             // An ERR reply is retried, because a member's announcement of its new release may still be on its way to
             // this node.
@@ -67,7 +67,7 @@ enum UpgradeVerb {
                 return row.level < target && (isLinked || row.member.endpoint == connection.endpoint)
             }
             guard let first = awaited.first else { return rows }
-            guard SystemClock.monotonicMilliseconds < deadline else {
+            guard SystemClock.monotonicTime < deadline else {
                 throw ToolFailure.refused(
                     refusal
                         ?? "\(first.member.name) still writes level \(first.level): check its log, then run this again")

@@ -27,7 +27,7 @@ struct FollowingNode {
 
     /// Reads the state of each shard, and sets `linkedMilliseconds` to the current time if the node's link has no
     /// error. Throws if the node has stopped following, or if `linkedMilliseconds` is too long ago.
-    private func shards(_ linkedMilliseconds: inout Int64) throws -> [Shard] {
+    private func shards(_ linkedAt: inout MonotonicTime) throws -> [Shard] {
         let info = try connection.info("replication")
         guard let failure = info["a2_source_failure"] else {
             throw ToolFailure.refused("\(connection.endpoint) no longer follows the source")
@@ -36,9 +36,9 @@ struct FollowingNode {
             throw ToolFailure.refused("\(connection.endpoint) has stopped following: \(failure)")
         }
         let linkError = info["a2_source_link_error"] ?? ""
-        let now = SystemClock.monotonicMilliseconds
-        if linkError.isEmpty { linkedMilliseconds = now }
-        guard now - linkedMilliseconds < Self.unlinkedMillisecondsMax else {
+        let now = SystemClock.monotonicTime
+        if linkError.isEmpty { linkedAt = now }
+        guard now - linkedAt < Self.unlinkedMillisecondsMax else {
             throw ToolFailure.unreachable(
                 "\(connection.endpoint) keeps trying, but has no link to the source: \(linkError). If it knows the "
                     + "source by another address, give --source-address")
@@ -49,7 +49,7 @@ struct FollowingNode {
     /// Waits until the initial copy of every shard is complete, and returns the number of keys that were loaded.
     func awaitTransfer(_ progress: Progress) throws -> Int64 {
         defer { progress.end() }
-        var linked = SystemClock.monotonicMilliseconds
+        var linked = SystemClock.monotonicTime
         while true {
             let shards = try shards(&linked)
             func sum(_ name: String) -> Int64 { shards.reduce(0) { $0 + $1.number(name) } }
@@ -65,7 +65,7 @@ struct FollowingNode {
 
     /// A sentence for each shard on how the node follows it.
     func methods() throws -> [String] {
-        var linked = SystemClock.monotonicMilliseconds
+        var linked = SystemClock.monotonicTime
         return zip(sources, try shards(&linked)).map { source, shard in
             shard["method"] == "scan"
                 ? "\(source.endpoint) refuses PSYNC, and is followed by its keyspace notifications"
@@ -76,7 +76,7 @@ struct FollowingNode {
     /// Returns when the node has applied every write that the source has made so far.
     func catchUp(withinMilliseconds limit: Int64, _ progress: Progress? = nil) throws {
         defer { progress?.end() }
-        var linked = SystemClock.monotonicMilliseconds
+        var linked = SystemClock.monotonicTime
         let end = linked + limit
         let offsets = try sources.map { try $0.info("replication").integer("master_repl_offset") ?? 0 }
         // A node that scans counts rounds, and the current one may have begun before now.
@@ -87,7 +87,7 @@ struct FollowingNode {
                 shard["state"] == "following" ? min(max(target, 0), 1 << 52) - shard.number("offset") : 1
             }
             if missing.allSatisfy({ $0 <= 0 }) { return }
-            guard SystemClock.monotonicMilliseconds < end else {
+            guard SystemClock.monotonicTime < end else {
                 throw ToolFailure.refused(
                     "\(connection.endpoint) has not caught up with the source in \(limit / 1000) s")
             }

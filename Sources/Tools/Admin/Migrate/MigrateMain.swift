@@ -251,7 +251,7 @@ private struct MigrationRun {
     /// After a cancellation, waits until the strong keyspaces that the migration had dropped have adopted their keys
     /// again.
     private func awaitKeyspaces(_ former: [KeyspaceDefinition]) throws {
-        let end = SystemClock.monotonicMilliseconds + Self.restorationMillisecondsMax
+        let end = SystemClock.monotonicTime + Self.restorationMillisecondsMax
         while !former.isEmpty {
             let open = (try target.connection.ask("A2.KEYSPACE", "LIST").elements ?? [])
                 .filter { $0["state"]?.text == "open" }
@@ -261,7 +261,7 @@ private struct MigrationRun {
                 }
             let missing = former.filter { definition in !open.contains { $0.covers(definition) } }
             if missing.isEmpty { return }
-            guard SystemClock.monotonicMilliseconds < end else {
+            guard SystemClock.monotonicTime < end else {
                 throw ToolFailure.refused(
                     "the move is cancelled, but the keys of \(missing.map(\.declaration).joined(separator: ", ")) are "
                         + "not strong again: see the node's log, and use A2.KEYSPACE ADOPT")

@@ -96,15 +96,15 @@ struct MigrationTarget {
         let progress = Progress(tool, label)
         defer { progress.end() }
         var obstacle = ""
-        var sinceMilliseconds = SystemClock.monotonicMilliseconds
+        var since = SystemClock.monotonicTime
         while case let status = try status(), !isDone(status) {
-            let now = SystemClock.monotonicMilliseconds
+            let now = SystemClock.monotonicTime
             if exchange(&obstacle, with: status["obstacle"]) != obstacle || status.phase == .preparing
                 || status.phase == .returning
             {
-                sinceMilliseconds = now
+                since = now
             }
-            guard now - sinceMilliseconds < Self.patienceMilliseconds else {
+            guard now - since < Self.patienceMilliseconds else {
                 throw ToolFailure.refused(
                     "the cluster keeps waiting, because \(obstacle). Fix that, and run this command again")
             }

@@ -40,8 +40,8 @@ struct MonitorSample {
     mutating func read(_ servers: [Endpoint], seconds: Int) throws -> Bool {
         let connections = try servers.map { try NodeAccess.connect($0, tool: "plan") }
         guard try connections.allSatisfy({ try !$0.call("MONITOR").isError }) else { return false }
-        let end = SystemClock.monotonicMilliseconds + Int64(seconds) * 1000
-        while SystemClock.monotonicMilliseconds < end, commandCount < Self.commandsMax {
+        let end = SystemClock.monotonicTime + Int64(seconds) * 1000
+        while SystemClock.monotonicTime < end, commandCount < Self.commandsMax {
             var interests = connections.map { Readiness($0.descriptor) }
             _ = Readiness.wait(&interests, timeoutMilliseconds: 50)
             for (server, connection) in connections.enumerated() {

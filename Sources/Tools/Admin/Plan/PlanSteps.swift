@@ -132,7 +132,7 @@ struct PlanSteps {
 
     /// The latencies of the plan hold only while the owner is in that region.
     private func pinOwner(of name: String, in region: String, _ connection: Connection) throws -> Bool {
-        let deadline = SystemClock.monotonicMilliseconds + Self.handOverMillisecondsMax
+        let deadline = SystemClock.monotonicTime + Self.handOverMillisecondsMax
         repeat {
             let report = try connection.call("A2.KEYSPACE", "INFO", name)
             let near = (report["voters"]?.elements ?? []).filter { $0["region"]?.text == region }.compactMap {
@@ -144,7 +144,7 @@ struct PlanSteps {
                 return true
             }
             MachineFacts.pause(milliseconds: 250)
-        } while SystemClock.monotonicMilliseconds < deadline
+        } while SystemClock.monotonicTime < deadline
         tool.warn(
             "\(name): its owner could not move to \(region), so its latencies differ from the plan; see :keyspaces")
         return false

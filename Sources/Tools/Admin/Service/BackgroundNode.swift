@@ -58,10 +58,10 @@ struct BackgroundNode {
     /// Waits without a limit, because the node first brings its last writes to its disk and its peers.
     func stop(_ process: Int32, _ tool: Tool) throws {
         try Signals.send(.terminate, to: process)
-        var nextNoteMilliseconds = SystemClock.monotonicMilliseconds + Self.noteMilliseconds
+        var nextNote = SystemClock.monotonicTime + Self.noteMilliseconds
         while Self.isRunning(process) {
-            if SystemClock.monotonicMilliseconds >= nextNoteMilliseconds {
-                nextNoteMilliseconds += Self.noteMilliseconds
+            if SystemClock.monotonicTime >= nextNote {
+                nextNote += Self.noteMilliseconds
                 tool.note("waiting for process \(process) to end; a2 logs shows what it does")
             }
             MachineFacts.pause(milliseconds: 20)
@@ -87,7 +87,7 @@ struct BackgroundNode {
         let node = try Subprocess(
             ProcessFacts.executablePath, ["serve", "--config", configurationPath], environment: environment,
             output: log.number, lifetime: .independent)
-        var nextNoteMilliseconds = SystemClock.monotonicMilliseconds + Self.noteMilliseconds
+        var nextNote = SystemClock.monotonicTime + Self.noteMilliseconds
         var connection: Connection?
         while node.exitStatus == nil {
             var obstacle = ""
@@ -96,8 +96,8 @@ struct BackgroundNode {
                 guard let error = try connection?.call("A2.READY").errorText else { return node.id }
                 obstacle = error
             } catch { obstacle = error.description }
-            if SystemClock.monotonicMilliseconds >= nextNoteMilliseconds {
-                nextNoteMilliseconds += Self.noteMilliseconds
+            if SystemClock.monotonicTime >= nextNote {
+                nextNote += Self.noteMilliseconds
                 tool.note("waiting for process \(node.id), which continues after Ctrl-C: \(obstacle)")
             }
             MachineFacts.pause(milliseconds: 50)

@@ -158,11 +158,11 @@ final class ChaosClient {
     }
 
     private func takeFromRate() {
-        let start = SystemClock.monotonicMilliseconds
+        let start = SystemClock.monotonicTime
         let command = ["QUOTAINCR", Self.rateKey, "\(ChaosLedger.rateTokens)", "\(ChaosLedger.rateSeconds)"]
         guard (run([command]).lastReply?.integer ?? -1) >= 0 else { return }
         let admission = ChaosLedger.Admission(
-            startMilliseconds: start, endMilliseconds: SystemClock.monotonicMilliseconds + 1)
+            start: start, end: SystemClock.monotonicTime + 1)
         board.ledger.withLock { $0.admissions.append(admission) }
     }
 

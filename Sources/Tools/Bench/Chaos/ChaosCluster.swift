@@ -175,9 +175,9 @@ final class ChaosCluster {
 
     /// Polls until `obstacle` returns nil.
     func wait(patienceFactor: Int64 = 1, _ obstacle: () throws(ToolFailure) -> String?) throws(ToolFailure) {
-        let end = SystemClock.monotonicMilliseconds + patienceMilliseconds * patienceFactor
+        let end = SystemClock.monotonicTime + patienceMilliseconds * patienceFactor
         while let text = try obstacle() {
-            guard SystemClock.monotonicMilliseconds < end else {
+            guard SystemClock.monotonicTime < end else {
                 throw ToolFailure(1, "no recovery within --drain-timeout: \(text)")
             }
             try pause(milliseconds: 200)
@@ -186,14 +186,14 @@ final class ChaosCluster {
 
     /// Fails if a node crashes, or a signal arrives.
     func pause(milliseconds: Int) throws(ToolFailure) {
-        let end = SystemClock.monotonicMilliseconds + Int64(milliseconds)
+        let end = SystemClock.monotonicTime + Int64(milliseconds)
         repeat {
             if let signal = interruption?.next(), signal != 0 {
                 throw ToolFailure(128 + signal, "interrupted")
             }
             try processes.checkRunning()
             MachineFacts.pause(milliseconds: 50)
-        } while SystemClock.monotonicMilliseconds < end
+        } while SystemClock.monotonicTime < end
     }
 
     func waitUntilReady() throws(ToolFailure) {
@@ -231,7 +231,7 @@ final class ChaosCluster {
     /// Reports a violation unless each steady member except `failed` soon accepts writes to many partitions, with each
     /// consistency that its region can keep.
     func checkAvailability(without failed: Member? = nil) throws(ToolFailure) {
-        let end = SystemClock.monotonicMilliseconds + Self.unavailableMillisecondsMax
+        let end = SystemClock.monotonicTime + Self.unavailableMillisecondsMax
         let writes = (0..<32).map { ["SET", "availability:\($0)", "1"] }
         for member in steadyMembers where member != failed {
             let liveCopies = min(copies, members(inRegion: slots[member.slot].region).count)
@@ -240,7 +240,7 @@ final class ChaosCluster {
             for level in ["LOCAL", "REACHABLE"] + (hasQuorum ? ["QUORUM"] : []) {
                 let session = ChaosSession(slots[member.slot].administrator, setup: [["A2.CONSISTENCY", level]])
                 while let problem = session.run(writes).problem {
-                    guard SystemClock.monotonicMilliseconds < end else {
+                    guard SystemClock.monotonicTime < end else {
                         let time = failed.map { "while node \($0.id) is away" } ?? "after the faults of a round"
                         return board.noteViolation(
                             "unavailable: node \(member.id) fails \(level) writes \(time): \(problem)")

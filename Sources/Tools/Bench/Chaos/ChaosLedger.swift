@@ -13,8 +13,8 @@ enum ExpectedEffect: Sendable {
 
 struct ChaosLedger: Sendable {
     struct Admission: Sendable {
-        let startMilliseconds: Int64
-        let endMilliseconds: Int64
+        let start: MonotonicTime
+        let end: MonotonicTime
     }
 
     var entries: [LedgerKey: [Int: ExpectedEffect]] = [:]
@@ -66,10 +66,10 @@ struct ChaosLedger: Sendable {
     /// The most calls that the rate limit has admitted within one window. A call was admitted at some time between its
     /// start and its end, so only calls that lie wholly within the window count.
     var mostAdmittedInWindow: Int {
-        let sorted = admissions.sorted { $0.startMilliseconds < $1.startMilliseconds }
+        let sorted = admissions.sorted { $0.start < $1.start }
         let counts = sorted.indices.map { first in
-            let end = sorted[first].startMilliseconds + Int64(Self.rateSeconds) * 1000
-            return sorted[first...].prefix { $0.startMilliseconds < end }.count { $0.endMilliseconds < end }
+            let end = sorted[first].start + Int64(Self.rateSeconds) * 1000
+            return sorted[first...].prefix { $0.start < end }.count { $0.end < end }
         }
         return counts.max() ?? 0
     }

@@ -24,7 +24,7 @@ final class ChaosSchedule {
     private let cluster: ChaosCluster
     private var faults: [ChaosFault]
     private let show: (String) -> Void
-    private let startMilliseconds = SystemClock.monotonicMilliseconds
+    private let start = SystemClock.monotonicTime
     private var random: SeededRandom
     /// Every fault occurs once before any occurs again.
     private var deck: [ChaosFault] = []
@@ -44,7 +44,7 @@ final class ChaosSchedule {
         random = SeededRandom(seed: seed)
     }
 
-    var elapsedMilliseconds: Int64 { SystemClock.monotonicMilliseconds - startMilliseconds }
+    var elapsedMilliseconds: Int64 { SystemClock.monotonicTime - start }
 
     var hasUsedEveryFault: Bool { faults.allSatisfy { fault in events.contains { $0.fault == fault } } }
 

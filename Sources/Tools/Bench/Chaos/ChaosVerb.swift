@@ -134,9 +134,9 @@ struct ChaosVerb {
         do {
             return try Thread.start(name: "bench-client") {
                 let call = make()
-                var due = SystemClock.monotonicMilliseconds
+                var due = SystemClock.monotonicTime
                 while let occupied = board.occupiedSlots.withLock({ $0 }) {
-                    let now = SystemClock.monotonicMilliseconds
+                    let now = SystemClock.monotonicTime
                     if now < due || !occupied.contains(slot.index) {
                         MachineFacts.pause(milliseconds: now < due ? UInt32(min(due - now, 200)) : 200)
                     } else {

@@ -98,11 +98,11 @@ struct LinearizableVerb {
         let faults = options.faults ?? (cluster == nil ? [] : Fault.allCases)
         let seconds = options.durationSeconds ?? Self.defaultSeconds
         guard !faults.isEmpty else { return sleep(seconds: seconds) }
-        let end = SystemClock.monotonicMilliseconds + Int64(seconds * 1000)
+        let end = SystemClock.monotonicTime + Int64(seconds * 1000)
         // The links of a cluster that outlives this process must not stay down.
         defer { try? injector.end() }
         var signal = sleep(seconds: Self.quietSeconds)
-        while signal == 0, SystemClock.monotonicMilliseconds < end || injector.events.count < faults.count {
+        while signal == 0, SystemClock.monotonicTime < end || injector.events.count < faults.count {
             let fault = faults[injector.events.count % faults.count]
             try injector.begin(fault)
             signal = sleep(seconds: fault == .handover || fault == .outage ? 0.5 : Self.faultSeconds)
@@ -114,8 +114,8 @@ struct LinearizableVerb {
     }
 
     private func sleep(seconds: Double) -> Int32 {
-        let end = SystemClock.monotonicMilliseconds + Int64(seconds * 1000)
-        while SystemClock.monotonicMilliseconds < end {
+        let end = SystemClock.monotonicTime + Int64(seconds * 1000)
+        while SystemClock.monotonicTime < end {
             if let signal = interruption?.next(), signal != 0 { return signal }
             MachineFacts.pause(milliseconds: 20)
         }
@@ -129,12 +129,12 @@ struct LinearizableVerb {
     }
 
     private func waitUntilReady(_ cluster: LocalCluster?) throws(ToolFailure) {
-        let end = SystemClock.monotonicMilliseconds + Int64(options.drainSeconds * 1000)
+        let end = SystemClock.monotonicTime + Int64(options.drainSeconds * 1000)
         for target in cluster?.targets ?? [] {
             while case let reply = try? ControlConnection(target).call("A2.READY"), reply?.text != "OK" {
                 try cluster?.checkRunning()
                 try checkInterruption()
-                guard SystemClock.monotonicMilliseconds < end else {
+                guard SystemClock.monotonicTime < end else {
                     throw ToolFailure(
                         1, "\(target.name) is not ready: \(reply?.text ?? "it does not answer")")
                 }
@@ -146,14 +146,14 @@ struct LinearizableVerb {
     /// Reads each object through each node, which reveals a lost write that no client looked for. Returns the number
     /// of reads that got no reply in time.
     func readEveryObject(_ targets: [LoadTarget], _ setup: CheckedClient.Setup) throws(ToolFailure) -> Int {
-        let end = SystemClock.monotonicMilliseconds + Int64(options.drainSeconds * 1000)
+        let end = SystemClock.monotonicTime + Int64(options.drainSeconds * 1000)
         let objects = setup.recorder.contents.calls.keys
         var unread = 0
         for (number, target) in targets.enumerated() {
             let client = CheckedClient(number: number, target: target, setup, seed: options.seed)
             for object in objects {
                 var isRead = false
-                while !isRead, SystemClock.monotonicMilliseconds < end {
+                while !isRead, SystemClock.monotonicTime < end {
                     try checkInterruption()
                     isRead = client.call(.read, on: object)
                     if !isRead { MachineFacts.pause(milliseconds: 50) }

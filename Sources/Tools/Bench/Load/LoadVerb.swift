@@ -31,8 +31,8 @@ struct LoadVerb {
         if status >= 128 { return status }
         var missing = try count(plan)
         // Writes to other nodes may still be replicating.
-        let deadline = SystemClock.monotonicMilliseconds + 10_000
-        while missing > 0, plan.targets.count > 1, SystemClock.monotonicMilliseconds < deadline {
+        let deadline = SystemClock.monotonicTime + 10_000
+        while missing > 0, plan.targets.count > 1, SystemClock.monotonicTime < deadline {
             missing = try count(plan)
         }
         guard missing == 0 else {

@@ -34,7 +34,7 @@ final class ClusterComparison {
     private var cluster: ClusterReading
     /// Indices of the compared nodes in the reading. A node that stops answering is dropped.
     private var places: [Int]
-    private var started: Int64 = 0
+    private var started: MonotonicTime = .zero
 
     init(_ gatherer: ClusterGatherer, _ cluster: ClusterReading, bounds: Bounds = Bounds()) {
         self.gatherer = gatherer
@@ -69,7 +69,7 @@ final class ClusterComparison {
     }
 
     private func attempt() -> DigestReading {
-        started = SystemClock.monotonicMilliseconds
+        started = SystemClock.monotonicTime
         var result = DigestReading(cluster: cluster, compared: roots())
         guard places.count > 1, Set(result.compared.map(\.root)).count > 1, let first = partitions() else {
             result.cluster = cluster
@@ -95,7 +95,7 @@ final class ClusterComparison {
         result.keysOmitted = differing.count - result.keys.count
         let omitted = Set(suspects.dropFirst(looked.count)).union(cut)
         result.partitionsOmitted = omitted.count { result.partitions[$0] != .equal }
-        if !suspects.isEmpty { result.waitedMilliseconds = SystemClock.monotonicMilliseconds - started }
+        if !suspects.isEmpty { result.waitedMilliseconds = SystemClock.monotonicTime - started }
         compareKeyspaces(into: &result)
         result.compared = roots()
         result.cluster = cluster
@@ -134,9 +134,9 @@ final class ClusterComparison {
     }
 
     private func pause() {
-        let end = SystemClock.monotonicMilliseconds + Self.lagInterval(cluster)
+        let end = SystemClock.monotonicTime + Self.lagInterval(cluster)
         while true {
-            let left = end - SystemClock.monotonicMilliseconds
+            let left = end - SystemClock.monotonicTime
             if left <= 0 || gatherer.isStopped() { return }
             ClusterPoll.sleep(until: [], timeoutMilliseconds: min(left, 50))
         }
@@ -319,13 +319,13 @@ final class ClusterComparison {
         let slot = key.withView { Slots.slot(of: $0) }
         let bucket = Bucket(partition: slot / Slots.perPartition, bucket: slot % Slots.perPartition)
         let name = KeyName(bucket: bucket, database: database, key: key)
-        started = SystemClock.monotonicMilliseconds
+        started = SystemClock.monotonicTime
         let blank = AgreementLook(fingerprints: places.map { _ in nil }, versions: [])
         let first = looks(at: [name: blank])
         guard places.count > 1, let look = first[name] else { return nil }
         if look.isEqual { return (.equal, 0) }
         pause()
         let worst = settle(first).map(\.agreement).max()
-        return worst.map { ($0, SystemClock.monotonicMilliseconds - started) }
+        return worst.map { ($0, SystemClock.monotonicTime - started) }
     }
 }

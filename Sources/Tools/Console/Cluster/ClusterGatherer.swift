@@ -61,7 +61,7 @@ final class ClusterGatherer {
     func ask(
         _ requests: [Int: [[[UInt8]]]], silenceMilliseconds: Int64? = nil
     ) -> [Int: ClusterLink.Outcome] {
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         let asked = requests.keys.sorted().filter { !(requests[$0] ?? []).isEmpty }
         for place in asked {
             members[place].link.ask(
@@ -134,7 +134,7 @@ final class ClusterGatherer {
             member.link.ask(
                 requests.map { request($0) },
                 connectMilliseconds: (hasStandIn ? limits.peerConnectMilliseconds : nil) ?? limits.connectMilliseconds,
-                silenceMilliseconds: limits.silenceMilliseconds, now: SystemClock.monotonicMilliseconds)
+                silenceMilliseconds: limits.silenceMilliseconds, now: SystemClock.monotonicTime)
         }
     }
 
@@ -364,7 +364,7 @@ final class ClusterGatherer {
             defer { link.close() }
             link.ask(
                 [request("PING")], connectMilliseconds: limits.connectMilliseconds,
-                silenceMilliseconds: limits.silenceMilliseconds, now: SystemClock.monotonicMilliseconds)
+                silenceMilliseconds: limits.silenceMilliseconds, now: SystemClock.monotonicTime)
             ClusterPoll.wait(for: [link], isStopped: isStopped)
             guard case .replies = link.outcome else { continue }
             return members.append(GatheredNode(link.route))

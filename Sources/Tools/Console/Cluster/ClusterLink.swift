@@ -68,7 +68,7 @@ final class ClusterLink {
     private(set) var outcome: Outcome? = .failure("not asked yet")
     private var connectMilliseconds: Int64 = 0
     private var silenceMilliseconds: Int64 = 0
-    private var deadline: Int64 = 0
+    private var deadline: MonotonicTime = .zero
     /// In monotonic nanoseconds: when the current batch was sent and, below, when its first reply came.
     private(set) var sentNanoseconds: Int64 = 0
     private(set) var firstReplyNanoseconds: Int64 = 0
@@ -101,7 +101,7 @@ final class ClusterLink {
 
     /// Starts a batch. The node has `connectMilliseconds` to answer the greeting, and afterwards may not be silent for
     /// longer than `silenceMilliseconds`.
-    func ask(_ requests: [[[UInt8]]], connectMilliseconds: Int64, silenceMilliseconds: Int64, now: Int64) {
+    func ask(_ requests: [[[UInt8]]], connectMilliseconds: Int64, silenceMilliseconds: Int64, now: MonotonicTime) {
         precondition(!isBusy, "a node is asked while it still answers")
         outcome = nil
         self.requests = requests
@@ -130,13 +130,13 @@ final class ClusterLink {
     // MARK: Progress
 
     /// Makes all progress that is possible without waiting. `now` is monotonic milliseconds.
-    func advance(_ now: Int64) {
+    func advance(_ now: MonotonicTime) {
         guard isBusy else { return }
         do { if let transport { try exchange(over: transport, now) } } catch { fail(reason(for: error)) }
         if isBusy, now >= deadline { fail(timeoutReason) }
     }
 
-    private func exchange(over transport: Transport, _ now: Int64) throws(Transport.Failure) {
+    private func exchange(over transport: Transport, _ now: MonotonicTime) throws(Transport.Failure) {
         if phase == .connecting {
             guard try transport.finishConnecting() else { return }
             phase = .greeting
@@ -152,7 +152,7 @@ final class ClusterLink {
         }
     }
 
-    private func greeted(_ reply: ClusterReply, _ now: Int64) throws(Transport.Failure) {
+    private func greeted(_ reply: ClusterReply, _ now: MonotonicTime) throws(Transport.Failure) {
         guard let error = reply.error else { return try sendRequests(now) }
         // Servers from before HELLO, and proxies that do not know it, are asked in RESP2.
         let isUnknown = error.hasPrefix("ERR unknown command") || error.hasPrefix("NOPROTO")
@@ -162,7 +162,7 @@ final class ClusterLink {
         append(command.map { Array($0.utf8) })
     }
 
-    private func sendRequests(_ now: Int64) throws(Transport.Failure) {
+    private func sendRequests(_ now: MonotonicTime) throws(Transport.Failure) {
         phase = .ready
         if let relay = route.relay {
             appendRelayed(to: relay.nodeID)

@@ -1,4 +1,5 @@
 /// Queries several nodes concurrently, each with its own timeout. All views use it.
+import A2Base
 import A2OS
 
 /// Per-node timeouts.
@@ -31,7 +32,7 @@ enum ClusterPoll {
 
     /// Advances every link without blocking.
     static func step(_ links: [ClusterLink]) {
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         for link in links { link.advance(now) }
     }
 

@@ -65,7 +65,7 @@ struct ClusterProbe {
             for (node, time) in due.sorted(by: { $0.key < $1.key }) {
                 let link = gatherer.link(node)
                 if asked.contains(node) {
-                    link.advance(now / 1_000_000)
+                    link.advance(MonotonicTime(milliseconds: now / 1_000_000))
                     guard let outcome = link.outcome else { continue }
                     asked.remove(node)
                     run.outcomes[node] = judge(outcome, link, since: written) ?? .missing
@@ -90,7 +90,7 @@ struct ClusterProbe {
     private func ask(_ link: ClusterLink, _ request: [[[UInt8]]]) {
         link.ask(
             request, connectMilliseconds: gatherer.limits.connectMilliseconds,
-            silenceMilliseconds: gatherer.limits.silenceMilliseconds, now: SystemClock.monotonicMilliseconds)
+            silenceMilliseconds: gatherer.limits.silenceMilliseconds, now: SystemClock.monotonicTime)
     }
 
     /// Interprets the outcome of one poll. Nil if the marker has not arrived yet.

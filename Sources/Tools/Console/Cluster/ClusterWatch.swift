@@ -16,7 +16,7 @@ final class ClusterWatch {
         var places: [Int] = []
         var agreements: [Agreement] = []
         var looks: PartitionLooks?
-        var monotonicMilliseconds: Int64 = 0
+        var monotonicTime: MonotonicTime = .zero
 
         func count(_ agreement: Agreement) -> Int { agreements.count { $0 == agreement } }
 
@@ -43,15 +43,15 @@ final class ClusterWatch {
     private(set) var reading: ClusterReading?
     /// Incremented with every completed reading.
     private(set) var readingNumber = 0
-    private(set) var readMilliseconds: Int64 = 0
+    private(set) var readAt: MonotonicTime = .zero
     var refreshMilliseconds: Int64
-    private var nextRefresh: Int64 = 0
+    private var nextRefresh: MonotonicTime = .zero
 
     private(set) var digests: Digests?
     private var phase = DigestPhase.idle
     private var digestLinks: [String: ClusterLink] = [:]
-    private var digestStarted: Int64 = 0
-    private var nextDigest: Int64 = 0
+    private var digestStarted: MonotonicTime = .zero
+    private var nextDigest: MonotonicTime = .zero
     /// The user is waiting, so resample differences after one lag interval regardless of cost.
     var isHurried = false
     private var digestRounds = 0
@@ -62,7 +62,7 @@ final class ClusterWatch {
     private static let digestShareAfterEvents: Int64 = 5
     private static let parsingShare: Int64 = 300
     private static let parsingPauseMillisecondsMax: Int64 = 30_000
-    private var digestEnded: Int64 = 0
+    private var digestEnded: MonotonicTime = .zero
     private var digestTook: Int64 = 0
     /// The value of `Events` at the end of the last comparison.
     private var comparedEvents: Events?
@@ -92,8 +92,8 @@ final class ClusterWatch {
     private var isComparing: Bool { if case .idle = phase { false } else { true } }
 
     /// The next timer, in monotonic milliseconds.
-    var dueMilliseconds: Int64 {
-        let soon = SystemClock.monotonicMilliseconds + 50
+    var due: MonotonicTime {
+        let soon = SystemClock.monotonicTime + 50
         if links.contains(where: \.isBusy) { return soon }
         return reading == nil ? nextRefresh : min(nextRefresh, nextDigest)
     }
@@ -113,11 +113,11 @@ final class ClusterWatch {
         return digestRounds > 1 || digestRounds == 1 && (digests?.agreements.allSatisfy { $0 == .equal } ?? true)
     }
 
-    func refreshNow() { nextRefresh = 0 }
+    func refreshNow() { nextRefresh = .zero }
 
     /// Makes progress without blocking. Returns whether there is new data.
     @discardableResult
-    func turn(_ now: Int64) -> Bool {
+    func turn(_ now: MonotonicTime) -> Bool {
         let isRead = turnReading(now)
         return turnDigests(now) || isRead
     }
@@ -129,7 +129,7 @@ final class ClusterWatch {
 
     // MARK: Readings
 
-    private func turnReading(_ now: Int64) -> Bool {
+    private func turnReading(_ now: MonotonicTime) -> Bool {
         if refresh == nil, now >= nextRefresh {
             nextRefresh = now + refreshMilliseconds
             refresh = gatherer.beginReading()
@@ -147,7 +147,7 @@ final class ClusterWatch {
         }
         self.reading = reading
         readingNumber += 1
-        readMilliseconds = now
+        readAt = now
         if let comparedEvents, comparedEvents != Events(reading) {
             nextDigest = min(nextDigest, digestEnded + digestTook * Self.digestShareAfterEvents)
         }
@@ -156,7 +156,7 @@ final class ClusterWatch {
 
     // MARK: Digests
 
-    private func turnDigests(_ now: Int64) -> Bool {
+    private func turnDigests(_ now: MonotonicTime) -> Bool {
         if case .idle = phase {
             guard now >= nextDigest, let reading else { return false }
             let places = reading.answering
@@ -188,7 +188,7 @@ final class ClusterWatch {
         return link
     }
 
-    private func ask(_ places: [Int], _ requests: [[[UInt8]]], _ now: Int64) {
+    private func ask(_ places: [Int], _ requests: [[[UInt8]]], _ now: MonotonicTime) {
         for place in places {
             link(place).ask(
                 requests, connectMilliseconds: gatherer.limits.connectMilliseconds,
@@ -205,7 +205,7 @@ final class ClusterWatch {
         }
     }
 
-    private func rootsCame(_ places: [Int], _ now: Int64) -> Bool {
+    private func rootsCame(_ places: [Int], _ now: MonotonicTime) -> Bool {
         let answers = replies(places)
         let roots = Set(answers.map { $0.replies[0].text })
         if answers.count > 1, roots.count > 1 {
@@ -214,11 +214,11 @@ final class ClusterWatch {
             return false
         }
         end(now)
-        digests = answers.count > 1 ? Digests(places: answers.map(\.place), monotonicMilliseconds: now) : nil
+        digests = answers.count > 1 ? Digests(places: answers.map(\.place), monotonicTime: now) : nil
         return true
     }
 
-    private func partitionsCame(_ places: [Int], _ now: Int64) -> Bool {
+    private func partitionsCame(_ places: [Int], _ now: MonotonicTime) -> Bool {
         let answers = replies(places)
         end(now)
         guard answers.count > 1 else {
@@ -231,7 +231,7 @@ final class ClusterWatch {
         let agreements =
             former.map { looks.agreements(after: $0) } ?? looks.looks.map { $0.isEqual ? .equal : .inFlight }
         digests = Digests(
-            places: answers.map(\.place), agreements: agreements, looks: looks, monotonicMilliseconds: now)
+            places: answers.map(\.place), agreements: agreements, looks: looks, monotonicTime: now)
         // A partition is suspect if it differs although its version vectors are equal. Writes in flight cannot explain
         // that, so a second sample is taken soon.
         let isSuspect = zip(agreements, looks.looks).contains { agreement, look in
@@ -239,14 +239,14 @@ final class ClusterWatch {
         }
         looksAgainSoon = isSuspect && !looksAgainSoon
         if !isHurried {
-            let parsing = SystemClock.monotonicMilliseconds - now
+            let parsing = SystemClock.monotonicTime - now
             nextDigest = max(nextDigest, now + min(parsing * Self.parsingShare, Self.parsingPauseMillisecondsMax))
         }
         if looksAgainSoon { nextDigest = min(nextDigest, now + refreshMilliseconds) }
         return true
     }
 
-    private func end(_ now: Int64) {
+    private func end(_ now: MonotonicTime) {
         phase = .idle
         digestRounds += 1
         let pause = isHurried ? reading.map { ClusterComparison.lagInterval($0) } ?? 0 : refreshMilliseconds

@@ -1,4 +1,5 @@
 /// One node of a `ClusterGatherer`: its latest reading, and whether it is asked directly or through a peer.
+import A2Base
 import A2Health
 import A2OS
 import A2RESPClient
@@ -64,7 +65,7 @@ final class GatheredNode {
     func probeDirectRoute() {
         guard isRelayed, hasClientAddress, !reading.isFull, !reading.isProtected(at: link.endpoint) else { return }
         let probe = directProbe ?? ClusterLink(NodeRoute(endpoint: link.endpoint))
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         directProbe = probe
         probe.advance(now)
         guard let outcome = probe.outcome else { return }

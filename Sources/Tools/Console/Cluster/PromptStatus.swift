@@ -25,7 +25,7 @@ final class PromptStatus {
 
     /// The poll timeout; -1 for none.
     var timeoutMilliseconds: Int64 {
-        isOver ? -1 : min(max(watch.dueMilliseconds - SystemClock.monotonicMilliseconds, 0), 1000)
+        isOver ? -1 : min(max(watch.due - SystemClock.monotonicTime, 0), 1000)
     }
 
     /// Makes progress. Returns whether the text may have changed.
@@ -35,7 +35,7 @@ final class PromptStatus {
             isOver = watch.reading.map { $0.nodes.allSatisfy { $0.condition.isForeign || $0.isShard } } ?? false
             if isOver { watch.close() }
         }
-        guard watch.turn(SystemClock.monotonicMilliseconds), let reading = watch.reading else { return false }
+        guard watch.turn(SystemClock.monotonicTime), let reading = watch.reading else { return false }
         let before = exchange(&latest, with: Self.cells(reading, watch.digests))
         return latest != before
     }

@@ -184,11 +184,11 @@ final class DemoCluster {
     }
 
     private func wait(for node: Int, _ goal: String, until isMet: (Int) throws -> Bool) throws {
-        let deadline = SystemClock.monotonicMilliseconds + Self.patienceMilliseconds
+        let deadline = SystemClock.monotonicTime + Self.patienceMilliseconds
         while (try? isMet(node)) != true {
             if ConsoleSession.isSignalled() { throw ClientError.interrupted }
             try processes.checkRunning()
-            guard SystemClock.monotonicMilliseconds < deadline else {
+            guard SystemClock.monotonicTime < deadline else {
                 throw ClientError.timeout("\(names[node]) has failed \(goal) in time")
             }
             MachineFacts.pause(milliseconds: 20)

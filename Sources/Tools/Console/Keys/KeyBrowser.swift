@@ -17,7 +17,7 @@ final class KeyBrowser: FullScreenView {
     private var formerPatterns: [[UInt8]] = []
     /// The time from which the selected key's value may be read. The delay avoids a connection for each key scrolled
     /// past.
-    private var restedMilliseconds: Int64 = 0
+    private var restedAt: MonotonicTime = .zero
 
     private static let keysPerLoad = 5000
 
@@ -54,12 +54,12 @@ final class KeyBrowser: FullScreenView {
 
     var links: [ClusterLink] { scan.run.links + (value?.run.links ?? []) }
 
-    var dueMilliseconds: Int64 { value == nil && page.selectedKey != nil ? restedMilliseconds : .max }
+    var due: MonotonicTime { value == nil && page.selectedKey != nil ? restedAt : .distantFuture }
 
     var exitStatus: Int32 { scan.run.list(reading, context.style).status }
 
     func turn() -> Bool {
-        if value == nil, let key = page.selectedKey, SystemClock.monotonicMilliseconds >= restedMilliseconds {
+        if value == nil, let key = page.selectedKey, SystemClock.monotonicTime >= restedAt {
             let survey = ValueSurvey(key: key, address: page.showsEachNode ? nil : context.namedAddress)
             value = (key, SurveyRun(survey, gatherer, database: context.database, repeatMilliseconds: 2000), nil)
         }
@@ -113,7 +113,7 @@ final class KeyBrowser: FullScreenView {
     func react(to key: ScreenKey, height: Int, _ style: ViewStyle) -> ScreenReaction {
         if key == .character(3) { return .quit }
         page.message = nil
-        restedMilliseconds = SystemClock.monotonicMilliseconds + 50
+        restedAt = SystemClock.monotonicTime + 50
         switch (page.mode, key) {
         case (.typing(var input), .character(let byte)):
             let outcome = input.type(byte)

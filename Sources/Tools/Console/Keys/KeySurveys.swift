@@ -9,9 +9,9 @@ final class KeyListSurvey: Survey {
         let type: String
         let bytes: Int64
         /// When the key expires, on the console's monotonic clock; nil without a TTL.
-        let deadlineMilliseconds: Int64?
+        let deadline: MonotonicTime?
 
-        var millisecondsToLive: Int64? { deadlineMilliseconds.map { max($0 - SystemClock.monotonicMilliseconds, 0) } }
+        var millisecondsToLive: Int64? { deadline.map { max($0 - SystemClock.monotonicTime, 0) } }
     }
 
     private struct Walk {
@@ -80,7 +80,7 @@ final class KeyListSurvey: Survey {
             let life = replies[index * 3 + 2]
             found[key] = Facts(
                 type: type, bytes: replies[index * 3 + 1].amount,
-                deadlineMilliseconds: (life.number ?? -1) < 0 ? nil : SystemClock.monotonicMilliseconds + life.amount)
+                deadline: (life.number ?? -1) < 0 ? nil : SystemClock.monotonicTime + life.amount)
         }
         walk.keys.removeFirst(walk.askedCount)
         if walk.askedCount == 0 {

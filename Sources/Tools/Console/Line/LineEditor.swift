@@ -42,7 +42,7 @@ final class LineEditor {
     var isEnding = false
     private var isReading = false
     let isDumb: Bool
-    private var nextAttempt: Int64 = 0
+    private var nextAttempt: MonotonicTime = .zero
     private var lookup: NameLookup?
     let status: StatusLine?
 
@@ -222,14 +222,14 @@ final class LineEditor {
         if session.connection != nil {
             do { try session.takeIdle() } catch {
                 if let loss = session.lost() { printAbove(session.style.error("connection lost; \(loss)")) }
-                nextAttempt = 0
+                nextAttempt = .zero
                 hasChanged = true
             }
         }
-        if session.connection == nil, SystemClock.monotonicMilliseconds >= nextAttempt, isHostKnown() {
+        if session.connection == nil, SystemClock.monotonicTime >= nextAttempt, isHostKnown() {
             // The timeout is short, because the user may be typing meanwhile.
             if (try? session.connect(timeoutMilliseconds: 200)) != nil { hasChanged = true }
-            nextAttempt = SystemClock.monotonicMilliseconds + 1000
+            nextAttempt = SystemClock.monotonicTime + 1000
         }
         if isSearching { return }
         // When text is appended, libedit does not redraw the right prompt.
@@ -249,7 +249,7 @@ final class LineEditor {
         guard let result = lookup.result else { return false }
         self.lookup = nil
         if case .success = result { return true }
-        nextAttempt = SystemClock.monotonicMilliseconds + 1000
+        nextAttempt = SystemClock.monotonicTime + 1000
         return false
     }
 

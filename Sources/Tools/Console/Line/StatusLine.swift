@@ -2,6 +2,7 @@
 ///
 /// Refreshed from the editor's loop. It starts shortly after the prompt, so as not to delay it, and restarts when the
 /// console connects elsewhere.
+import A2Base
 import A2OS
 import A2RESPClient
 
@@ -9,7 +10,7 @@ final class StatusLine {
     private let session: ConsoleSession
     private var asked: [Endpoint] = []
     private var status: PromptStatus?
-    private var beginsAt = SystemClock.monotonicMilliseconds + 200
+    private var beginsAt = SystemClock.monotonicTime + 200
 
     init(_ session: ConsoleSession) { self.session = session }
 
@@ -20,7 +21,7 @@ final class StatusLine {
     var timeoutMilliseconds: Int {
         if !session.settings.showsStatus || session.prompt.isMonitoring { return -1 }
         if let status { return Int(status.timeoutMilliseconds) }
-        return Int(max(beginsAt - SystemClock.monotonicMilliseconds, 0))
+        return Int(max(beginsAt - SystemClock.monotonicTime, 0))
     }
 
     /// Makes progress without blocking; returns whether the text changed.
@@ -35,7 +36,7 @@ final class StatusLine {
         }
         if asked != session.viewedNodes, status != nil { close() }
         guard let status else {
-            if SystemClock.monotonicMilliseconds < beginsAt { return false }
+            if SystemClock.monotonicTime < beginsAt { return false }
             asked = session.viewedNodes
             let begun = PromptStatus(asked, memory: session.cluster)
             status = begun
@@ -48,6 +49,6 @@ final class StatusLine {
         status?.close()
         status = nil
         asked = []
-        beginsAt = SystemClock.monotonicMilliseconds + 200
+        beginsAt = SystemClock.monotonicTime + 200
     }
 }

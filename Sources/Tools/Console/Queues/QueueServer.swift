@@ -149,7 +149,7 @@ final class QueueServer {
             let pushed = [places.head, places.tail.map { max(depth - 1 - $0, 0) }].compactMap(\.self)
             queue.add(
                 depth: depth, addedCount: pushed.isEmpty ? nil : pushed.reduce(0, +),
-                atMilliseconds: SystemClock.monotonicMilliseconds)
+                at: SystemClock.monotonicTime)
             queue.oldestMilliseconds = nil
             for case let job? in [queue.ends.head, queue.ends.tail] {
                 noteAge(of: queue, since: WatchedQueue.time(ofJob: job))
@@ -193,7 +193,7 @@ final class QueueServer {
         ask(request("ZCARD", key)) { depth = $0.amount }
         ask(request("ZRANGE", key) + request("0 0 WITHSCORES")) { [self] first in
             let added = takenCount.map { $0 + depth - queue.depth }
-            queue.add(depth: depth, addedCount: added, atMilliseconds: SystemClock.monotonicMilliseconds)
+            queue.add(depth: depth, addedCount: added, at: SystemClock.monotonicTime)
             let last = first.elements?.last
             let score = Double((last?.elements?.last ?? last)?.text ?? "") ?? 0
             let time = QueueName.time(of: score)
@@ -227,7 +227,7 @@ final class QueueServer {
         func finish(unreadCount: Int64, isExact: Bool) {
             let added = isExact ? former.flatMap { former in addedTotal.map { $0 - former.count } } : nil
             queue.add(
-                depth: unreadCount + pendingCount, addedCount: added, atMilliseconds: SystemClock.monotonicMilliseconds)
+                depth: unreadCount + pendingCount, addedCount: added, at: SystemClock.monotonicTime)
         }
         func noteAge(ofEntry id: ClusterReply?) {
             self.noteAge(

@@ -7,7 +7,7 @@ final class WatchedQueue {
 
     struct Sample {
         /// The time of the sample, on the monotonic clock.
-        let milliseconds: Int64
+        let time: MonotonicTime
         let depth: Int64
         /// The jobs that have entered since the previous sample; nil if the server cannot tell.
         let addedCount: Int64?
@@ -51,7 +51,7 @@ final class WatchedQueue {
     var mark: (score: String, count: Int64)?
     private(set) var samples: [Sample] = []
     /// The monotonic time since which no job has left the queue.
-    private var stillSinceMilliseconds: Int64 = 0
+    private var stillSince: MonotonicTime = .zero
 
     private static let samplesMax = 15
     private static let overdueMilliseconds: Int64 = 30_000
@@ -67,19 +67,19 @@ final class WatchedQueue {
 
     var depth: Int64 { samples.last?.depth ?? 0 }
 
-    func add(depth: Int64, addedCount: Int64?, atMilliseconds now: Int64) {
+    func add(depth: Int64, addedCount: Int64?, at now: MonotonicTime) {
         let added = samples.last.flatMap { last in addedCount.map { max($0, depth - last.depth, 0) } }
-        if added != depth - self.depth { stillSinceMilliseconds = now }
-        samples = samples.suffix(Self.samplesMax - 1) + [Sample(milliseconds: now, depth: depth, addedCount: added)]
+        if added != depth - self.depth { stillSince = now }
+        samples = samples.suffix(Self.samplesMax - 1) + [Sample(time: now, depth: depth, addedCount: added)]
     }
 
     /// The jobs added and taken per second, over the latest samples between which the arrivals are known; nil without
     /// two such samples.
     var rates: (added: Double, taken: Double)? {
         let known = samples[(samples.lastIndex { $0.addedCount == nil } ?? 0)...]
-        guard let first = known.first, let last = known.last, last.milliseconds > first.milliseconds else { return nil }
+        guard let first = known.first, let last = known.last, last.time > first.time else { return nil }
         let added = known.dropFirst().reduce(0) { $0 + ($1.addedCount ?? 0) }
-        let seconds = Double(last.milliseconds - first.milliseconds) / 1000
+        let seconds = Double(last.time - first.time) / 1000
         return (Double(added) / seconds, Double(added - (last.depth - first.depth)) / seconds)
     }
 
@@ -87,13 +87,13 @@ final class WatchedQueue {
         guard depth > 0, let first = samples.first, let last = samples.last else { return .empty }
         if isScheduled { return .scheduled }
         if rates?.taken == 0 {
-            let waited = max(oldestMilliseconds ?? 0, last.milliseconds - stillSinceMilliseconds)
+            let waited = max(oldestMilliseconds ?? 0, last.time - stillSince)
             let allowed = consumerCount == nil ? Self.overdueMilliseconds : Self.overdueWithWorkersMilliseconds
             return consumerCount == 0 || waited >= allowed ? .stuck : .unread
         }
         if last.depth >= first.depth { return last.depth > first.depth ? .growing : .steady }
         let seconds =
-            Double(depth) * Double(last.milliseconds - first.milliseconds) / Double(first.depth - last.depth) / 1000
+            Double(depth) * Double(last.time - first.time) / Double(first.depth - last.depth) / 1000
         return .draining(seconds: Int64(min(seconds.rounded(.up), 1e12)))
     }
 }

@@ -113,9 +113,9 @@ extension ConsoleSession {
 
     func wait(milliseconds: Int) throws(CallFailure) {
         output.flush()
-        let end = SystemClock.monotonicMilliseconds + Int64(milliseconds)
+        let end = SystemClock.monotonicTime + Int64(milliseconds)
         while true {
-            let left = end - SystemClock.monotonicMilliseconds
+            let left = end - SystemClock.monotonicTime
             if left <= 0 { return }
             _ = Readiness.wait(signals, timeoutMilliseconds: Int(left))
             try throwOnSignal()

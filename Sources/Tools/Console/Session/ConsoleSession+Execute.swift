@@ -65,7 +65,7 @@ extension ConsoleSession {
         do {
             let connection = try connected()
             if let refusal = try refusal(of: words, on: connection) { return fail(refusal, ExitStatus.negative) }
-            let started = SystemClock.monotonicMilliseconds
+            let started = SystemClock.monotonicTime
             let outcome = try exchange(words, on: connection)
             status = outcome.status
             milliseconds = outcome.answered - started
@@ -88,10 +88,10 @@ extension ConsoleSession {
     /// arrived, so it excludes the time in the pager.
     private func exchange(
         _ words: [[UInt8]], on connection: Connection
-    ) throws(CallFailure) -> (status: Int32, answered: Int64) {
+    ) throws(CallFailure) -> (status: Int32, answered: MonotonicTime) {
         do { try connection.send(words) } catch { throw .client(error) }
         var status = ExitStatus.success
-        var answered = SystemClock.monotonicMilliseconds
+        var answered = SystemClock.monotonicTime
         while let connection = self.connection, connection.repliesAwaited > 0 {
             guard let first = try nextReply(connection) else { break }
             let reply: ReplyValue
@@ -101,7 +101,7 @@ extension ConsoleSession {
                 prompt.answered(words, first)
                 throw error
             }
-            answered = SystemClock.monotonicMilliseconds
+            answered = SystemClock.monotonicTime
             prompt.answered(words, reply)
             if reply.isError { status = ExitStatus.negative }
             show(reply, of: words)

@@ -1,4 +1,5 @@
 /// Finds the shards that a SCAN must cover, and looks up keys, fields, indexes and settings for Tab completion.
+import A2Base
 import A2OS
 import A2RESP
 import A2RESPClient
@@ -19,12 +20,12 @@ extension ConsoleSession {
 
     /// Connections to the other shards of a Redis Cluster, for Tab completion. Slow shards are skipped.
     private func reachableShards(beside own: Connection) -> [Connection] {
-        let deadline = SystemClock.monotonicMilliseconds + 1000
+        let deadline = SystemClock.monotonicTime + 1000
         guard server?.isShard == true, (try? own.send(request("CLUSTER NODES"))) != nil,
             let nodes = reply(of: own, before: deadline)
         else { return [] }
         return otherShards(in: nodes).compactMap {
-            SystemClock.monotonicMilliseconds < deadline ? try? connection(to: $0, limitMilliseconds: 300) : nil
+            SystemClock.monotonicTime < deadline ? try? connection(to: $0, limitMilliseconds: 300) : nil
         }
     }
 
@@ -34,7 +35,7 @@ extension ConsoleSession {
         let pattern = Self.globEscaped(Array(completion.word.utf8)) + [UInt8(ascii: "*")]
         func ask(_ command: [[UInt8]]) -> ReplyValue? {
             guard (try? connection.send(command)) != nil else { return nil }
-            return reply(of: connection, before: SystemClock.monotonicMilliseconds + 2000)
+            return reply(of: connection, before: SystemClock.monotonicTime + 2000)
         }
         func matching(_ names: [[UInt8]]) -> FoundNames {
             FoundNames(
@@ -69,7 +70,7 @@ extension ConsoleSession {
     ) -> FoundNames {
         let options = request("COUNT 1000 MATCH", pattern)
         var walks = holders.map { (holder: $0, cursor: [UInt8(0x30)]) }
-        let deadline = SystemClock.monotonicMilliseconds + budgetMilliseconds
+        let deadline = SystemClock.monotonicTime + budgetMilliseconds
         var found = Set<[UInt8]>()
         var isLate = false
         repeat {
@@ -84,7 +85,7 @@ extension ConsoleSession {
                 found.formUnion(stride(from: 0, to: names.count, by: step).compactMap { names[$0].bytes })
                 if let next = parts[0].bytes, next != [0x30] { walks.append((holder, next)) }
             }
-        } while !walks.isEmpty && found.count <= FoundNames.countMax && SystemClock.monotonicMilliseconds < deadline
+        } while !walks.isEmpty && found.count <= FoundNames.countMax && SystemClock.monotonicTime < deadline
         let end: FoundNames.End =
             walks.isEmpty && !isLate ? .complete : found.count > FoundNames.countMax ? .tooMany : .outOfTime
         return FoundNames(names: found.sorted { $0.lexicographicallyPrecedes($1) }, end: end)

@@ -238,7 +238,7 @@ final class ConsoleSession {
 
     /// Waits for the next reply that no `background` handler expects, and shows pushes meanwhile. Nil if the monotonic
     /// `deadline` passes first.
-    func nextReply(_ connection: Connection, deadline: Int64? = nil) throws(CallFailure) -> ReplyValue? {
+    func nextReply(_ connection: Connection, deadline: MonotonicTime? = nil) throws(CallFailure) -> ReplyValue? {
         while true {
             do {
                 while let reply = try connection.receive() {
@@ -255,7 +255,7 @@ final class ConsoleSession {
             var interests = [
                 Readiness(connection.descriptor, wantsWrite: connection.wantsWrite), Readiness(signals),
             ]
-            let left = deadline.map { max($0 - SystemClock.monotonicMilliseconds, 0) }
+            let left = deadline.map { max($0 - SystemClock.monotonicTime, 0) }
             let outcome = Readiness.wait(&interests, timeoutMilliseconds: left.map { Int($0) } ?? -1)
             if outcome == .timedOut, deadline != nil { return nil }
             try throwOnSignal()
@@ -288,7 +288,7 @@ final class ConsoleSession {
 
     /// The next reply, if it arrives before the monotonic `deadline`. A late reply on the prompt's connection is
     /// dropped when it arrives.
-    func reply(of connection: Connection, before deadline: Int64) -> ReplyValue? {
+    func reply(of connection: Connection, before deadline: MonotonicTime) -> ReplyValue? {
         if let reply = try? nextReply(connection, deadline: deadline) { return reply }
         if connection === self.connection { background.append { _, _ in } }
         return nil

@@ -54,7 +54,7 @@ enum WatchModes {
         let window = windowMilliseconds.map { Int64($0 > 0 ? $0 : 15_000) }
         let isLive = session.isTerminalOutput && session.settings.format == nil
         var figures = Figures()
-        var began = SystemClock.monotonicMilliseconds
+        var began = SystemClock.monotonicTime
         let limit = plan.repetitions > 1 ? plan.repetitions : Int.max
         var windows = 0
         // Without a terminal, stop by itself so that no Ctrl-C is needed.
@@ -69,7 +69,7 @@ enum WatchModes {
                 return session.fail(error, ExitStatus.negative)
             }
             figures.add(SystemClock.monotonicNanoseconds - started)
-            let now = SystemClock.monotonicMilliseconds
+            let now = SystemClock.monotonicTime
             if isLive { session.output.append(painted: "\r\u{1B}[0K" + figures.text) }
             if let window, now - began >= window {
                 let seconds = String(fixed: Double(now - began) / 1000, decimals: 2)

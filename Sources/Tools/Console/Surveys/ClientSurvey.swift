@@ -84,7 +84,7 @@ final class ClientSurvey: Survey {
 
     var order = Order.memory
     var showsBlockedOnly = false
-    private var found: [String: (clients: [ClientReading], milliseconds: Int64)] = [:]
+    private var found: [String: (clients: [ClientReading], time: MonotonicTime)] = [:]
 
     func requests(to node: NodeReading) -> [[[UInt8]]] { [request("CLIENT LIST")] }
 
@@ -92,7 +92,7 @@ final class ClientSurvey: Survey {
         var clients = ClientReading.list(try replies[0].checked().bytes ?? []).filter {
             $0["name"] != ClusterLink.clientName && !$0.isRelayOfTool
         }
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         defer { found[node.address] = (clients, now) }
         guard clients.first?["tot-cmds"].isEmpty == false else { return nil }
         // A rate needs a second sample.
@@ -101,7 +101,7 @@ final class ClientSurvey: Survey {
         for (index, client) in clients.enumerated() {
             clients[index].commandsPerSecond =
                 max(client.number("tot-cmds") - (counts[client["id"]] ?? 0), 0) * 1000
-                / max(now - former.milliseconds, 1)
+                / max(now - former.time, 1)
         }
         return nil
     }

@@ -44,7 +44,7 @@ final class HotSurvey: Survey {
             let connection = try Connection(
                 node.endpoint, clientName: ClusterLink.clientName, isGivenUp: isStopped)
             if let error = try connection.call("MONITOR").errorText { throw .refused(error) }
-            let start = SystemClock.monotonicMilliseconds
+            let start = SystemClock.monotonicTime
             var lines = [ReplyValue]()
             var counts = Counts()
             // Read first and count later, because unread lines pile up in the server.
@@ -52,7 +52,7 @@ final class HotSurvey: Survey {
                 _ = Readiness.wait(connection.descriptor, timeoutMilliseconds: 20)
                 _ = try connection.receive()
                 lines += connection.takePushes().map { .simple(Array(($0.bytes ?? []).prefix(4096))) }
-                counts.milliseconds = SystemClock.monotonicMilliseconds - start
+                counts.milliseconds = SystemClock.monotonicTime - start
             }
             connection.close()
             for line in lines { Self.count(line.text ?? "", into: &counts) }

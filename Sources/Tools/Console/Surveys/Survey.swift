@@ -30,7 +30,7 @@ final class SurveyRun {
     private final class Asked {
         let link: ClusterLink
         var isAwaited = false
-        var dueMilliseconds: Int64 = 0
+        var due: MonotonicTime = .zero
         var isWhole = false
         /// The number of setup requests that precede the survey's own requests.
         var setupCount = 0
@@ -46,7 +46,7 @@ final class SurveyRun {
     /// The connection and progress of each node, by address.
     private var asked: [String: Asked] = [:]
     /// No turn before this monotonic time has anything to do.
-    private var dueMilliseconds: Int64 = 0
+    private var due: MonotonicTime = .zero
 
     init(_ survey: any Survey, _ gatherer: ClusterGatherer, database: Int = 0, repeatMilliseconds: Int64? = nil) {
         self.survey = survey
@@ -65,29 +65,29 @@ final class SurveyRun {
     /// Sends the requests that are due and takes the replies, without blocking. Returns whether there are new results.
     @discardableResult
     func turn(_ reading: ClusterReading) -> Bool {
-        guard SystemClock.monotonicMilliseconds >= dueMilliseconds else { return false }
+        guard SystemClock.monotonicTime >= due else { return false }
         var isNew = false
         let former = exchange(&asked, with: [:])
         // Looks again within a second at the latest, because nodes appear, return and change their routes between
         // turns.
-        dueMilliseconds = SystemClock.monotonicMilliseconds + 1000
+        due = SystemClock.monotonicTime + 1000
         for (place, node) in reading.nodes.enumerated() {
-            let now = SystemClock.monotonicMilliseconds
+            let now = SystemClock.monotonicTime
             let route = gatherer.link(place).route
             let one = former[node.address].flatMap { $0.link.route == route ? $0 : nil } ?? Asked(route)
-            defer { dueMilliseconds = min(dueMilliseconds, one.isAwaited ? 0 : one.dueMilliseconds) }
+            defer { due = min(due, one.isAwaited ? .zero : one.due) }
             asked[node.address] = one
             one.link.advance(now)
             if one.isAwaited, let outcome = one.link.outcome {
                 take(outcome, of: one, node: node, now: now)
                 isNew = true
             }
-            guard !one.isAwaited, now >= one.dueMilliseconds else { continue }
+            guard !one.isAwaited, now >= one.due else { continue }
             let requests = node.condition.isSilent ? [] : survey.requests(to: node)
             one.isAwaited = !requests.isEmpty
             if requests.isEmpty {
                 one.isWhole = true
-                one.dueMilliseconds = now + 1000
+                one.due = now + 1000
                 continue
             }
             let setup = select + (node.listsOwnSlots && node.relay == nil ? [request("A2.FORWARD")] : [])
@@ -99,7 +99,7 @@ final class SurveyRun {
         return isNew
     }
 
-    private func take(_ outcome: ClusterLink.Outcome, of one: Asked, node: NodeReading, now: Int64) {
+    private func take(_ outcome: ClusterLink.Outcome, of one: Asked, node: NodeReading, now: MonotonicTime) {
         one.isAwaited = false
         one.failure = nil
         var pause: Int64?
@@ -114,7 +114,7 @@ final class SurveyRun {
         if pause == nil { one.isWhole = true }
         // A refused command is not repeated, because the server counts each attempt as an error.
         let isRefused = ["NOPERM", "ERR unknown", "ERR '"].contains { one.failure?.hasPrefix($0) == true }
-        one.dueMilliseconds = isRefused ? .max : (pause ?? repeatMilliseconds).map { now + $0 } ?? .max
+        one.due = isRefused ? .distantFuture : (pause ?? repeatMilliseconds).map { now + $0 } ?? .distantFuture
     }
 
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {

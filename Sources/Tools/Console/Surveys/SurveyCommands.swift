@@ -1,4 +1,5 @@
 /// The surveys as commands: their flags, and the wait until every node has answered.
+import A2Base
 import A2OS
 import A2RESPClient
 
@@ -88,20 +89,20 @@ enum SurveyCommands {
     @Sendable
     static func memory(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
         let context = invocation.context
-        let end = try invocation.milliseconds("limit").map { SystemClock.monotonicMilliseconds + $0 } ?? .max
+        let end = try invocation.milliseconds("limit").map { SystemClock.monotonicTime + $0 } ?? .distantFuture
         let survey = MemorySurvey(address: context.namedAddress)
         // A hung peer would delay the first estimate, and adds nothing to it.
         invocation.questions.gatherer.discoversPeers = false
         let isLive = context.isTerminal && !context.isJSON
         var block = LiveBlock()
-        var nextDrawing = Int64(0)
+        var nextDrawing = MonotonicTime.zero
         let list = invocation.gather(survey, database: context.database) { list in
-            let now = SystemClock.monotonicMilliseconds
+            let now = SystemClock.monotonicTime
             if isLive, survey.hasGuess, now >= nextDrawing {
                 block.draw(
                     list().lines(context.style) + [ViewLine("measuring on; Ctrl-C keeps this guess", .dim)],
                     context.style)
-                nextDrawing = SystemClock.monotonicMilliseconds + 250
+                nextDrawing = SystemClock.monotonicTime + 250
             }
             return now < end || !survey.hasGuess
         }

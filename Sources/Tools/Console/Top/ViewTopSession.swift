@@ -27,7 +27,7 @@ final class ViewTopSession: FullScreenView {
     private var seenNumber = 0
     private var readUnixMilliseconds: Int64 = 0
     private var hasCompared = false
-    private var comparedMilliseconds: Int64?
+    private var comparedAt: MonotonicTime?
     private var digest: ViewTop.Digest?
 
     init(_ watch: ClusterWatch, _ context: ViewContext) {
@@ -100,13 +100,13 @@ final class ViewTopSession: FullScreenView {
     /// Makes progress without blocking. Returns whether the screen should be drawn again. In the nodes pane, new
     /// incidents and digests wait for the next reading, since drawing costs more than querying.
     func turn() -> Bool {
-        if !choices.isPaused { watch.turn(SystemClock.monotonicMilliseconds) }
+        if !choices.isPaused { watch.turn(SystemClock.monotonicTime) }
         var isNew = seenNumber != watch.readingNumber
         guard let reading = watch.reading else { return false }
         if watch.isComplete { hasCompared = true }
         if exchange(&seenNumber, with: watch.readingNumber) != watch.readingNumber { track(reading) }
-        let compared = watch.digests?.monotonicMilliseconds
-        if exchange(&comparedMilliseconds, with: compared) != compared {
+        let compared = watch.digests?.monotonicTime
+        if exchange(&comparedAt, with: compared) != compared {
             summarizeDigests(reading)
             searchKeys(reading)
         }
@@ -159,7 +159,7 @@ final class ViewTopSession: FullScreenView {
         }
     }
 
-    var dueMilliseconds: Int64 { choices.isPaused ? .max : watch.dueMilliseconds }
+    var due: MonotonicTime { choices.isPaused ? .distantFuture : watch.due }
 
     var exitStatus: Int32 { drawn?.status ?? ExitStatus.negative }
 
@@ -171,7 +171,7 @@ final class ViewTopSession: FullScreenView {
     /// Nil: nothing has been read yet.
     func view(_ style: ViewStyle) -> ViewTop? {
         guard let reading = watch.reading else { return nil }
-        let now = SystemClock.monotonicMilliseconds
+        let now = SystemClock.monotonicTime
         var top = ViewTop(reading: reading)
         let start = readUnixMilliseconds - choices.spanMilliseconds
         for address in reading.nodes.map(\.address) {
@@ -180,7 +180,7 @@ final class ViewTopSession: FullScreenView {
             top.repairUnixMilliseconds.append(tracks[address]?.repairUnixMilliseconds)
         }
         top.digest = digest
-        top.digest?.ageMilliseconds = max(now - (comparedMilliseconds ?? now), 0)
+        top.digest?.ageMilliseconds = max(now - (comparedAt ?? now), 0)
         top.divergedKeys = search?.keys ?? []
         top.list = shownRun?.list(reading, style)
         let filter = choices.filter.lowercased()

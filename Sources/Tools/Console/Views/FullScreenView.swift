@@ -1,4 +1,5 @@
 /// The terminal loop of `:top` and `:keys`: polls, draws, reads keys and restores the terminal.
+import A2Base
 import A2CEdit
 import A2OS
 
@@ -12,7 +13,7 @@ protocol FullScreenView: AnyObject {
     var context: ViewContext { get }
     var links: [ClusterLink] { get }
     /// The monotonic time by which `turn` has something to do.
-    var dueMilliseconds: Int64 { get }
+    var due: MonotonicTime { get }
     var exitStatus: Int32 { get }
 
     /// Makes progress without blocking. Returns whether the screen should be drawn again.
@@ -30,7 +31,7 @@ extension FullScreenView {
         var height = 0
         var raised = Int32(0)
         var isNew = true
-        var nextDrawing = Int64(0)
+        var nextDrawing = MonotonicTime.zero
         defer {
             terminal.restore()
             if raised > 0 { Signals.raise(raised) }
@@ -41,13 +42,13 @@ extension FullScreenView {
             terminal.draw(lines ?? [ViewLine("asking the nodes", .dim)], style)
             // Limits the rate of redrawing, because a scan produces new data a thousand times a second.
             isNew = false
-            nextDrawing = lines == nil ? 0 : SystemClock.monotonicMilliseconds + 150
+            nextDrawing = lines == nil ? .zero : SystemClock.monotonicTime + 150
         }
         while true {
             if turn() || ViewScreen.size != (style.width, height) { isNew = true }
-            if isNew, SystemClock.monotonicMilliseconds >= nextDrawing { draw() }
+            if isNew, SystemClock.monotonicTime >= nextDrawing { draw() }
             // Short enough to notice resizes and signals.
-            let pause = min(isNew ? nextDrawing : .max, dueMilliseconds) - SystemClock.monotonicMilliseconds
+            let pause = min(isNew ? nextDrawing : .distantFuture, due) - SystemClock.monotonicTime
             ClusterPoll.sleep(until: links, others: [0], timeoutMilliseconds: min(max(pause, 1), 200))
             if let signal = terminal.pendingSignal() {
                 raised = signal

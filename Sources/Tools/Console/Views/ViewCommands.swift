@@ -187,9 +187,9 @@ struct ViewInvocation {
 
     /// Waits a while; false when it is time to stop.
     func pause(milliseconds: Int64) -> Bool {
-        let end = SystemClock.monotonicMilliseconds + milliseconds
+        let end = SystemClock.monotonicTime + milliseconds
         while !context.isStopped() {
-            let left = end - SystemClock.monotonicMilliseconds
+            let left = end - SystemClock.monotonicTime
             if left <= 0 { return true }
             ClusterPoll.sleep(until: [], timeoutMilliseconds: min(left, 50))
         }
@@ -200,7 +200,7 @@ struct ViewInvocation {
 @Sendable
 private func status(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
     let wait = invocation.value("wait") == "0ms" ? 0 : try invocation.milliseconds("wait", hoursMax: 1000)
-    let deadline = SystemClock.monotonicMilliseconds + (wait ?? 0)
+    let deadline = SystemClock.monotonicTime + (wait ?? 0)
     let gatherer = invocation.questions.gatherer
     // Shortens the connect timeout for discovered nodes, because a machine that is off never answers and would delay
     // the status.
@@ -217,7 +217,7 @@ private func status(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
         let view = ViewStatus(reading: reading, isGate: wait != nil, savedConnection: saved?.name)
         // Retries after a network failure too, because a node that does not answer may be restarting.
         guard [ExitStatus.negative, ExitStatus.network].contains(view.status),
-            SystemClock.monotonicMilliseconds < deadline,
+            SystemClock.monotonicTime < deadline,
             invocation.pause(milliseconds: 250)
         else { return invocation.show(view) }
     }
@@ -262,10 +262,10 @@ private func top(_ invocation: ViewInvocation) throws(ViewUsage) -> Int32 {
     if context.isTerminal, !context.isJSON, let status = session.runFullScreen() { return status }
     // For a script, print once, after digests were compared and differences resampled, unless that takes long.
     watch.isHurried = true
-    let deadline = SystemClock.monotonicMilliseconds + watch.gatherer.limits.silenceMilliseconds
+    let deadline = SystemClock.monotonicTime + watch.gatherer.limits.silenceMilliseconds
     while !context.isStopped() {
         _ = session.turn()
-        if session.isComplete || watch.reading != nil && SystemClock.monotonicMilliseconds > deadline { break }
+        if session.isComplete || watch.reading != nil && SystemClock.monotonicTime > deadline { break }
         ClusterPoll.sleep(until: session.links, timeoutMilliseconds: 20)
     }
     guard let view = session.view(context.style) else { return ExitStatus.negative }

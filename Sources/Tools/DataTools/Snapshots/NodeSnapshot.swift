@@ -83,15 +83,15 @@ final class NodeSnapshot: SnapshotSource {
     /// that makes no progress ends by itself unless its keyspace has no quorum, so the wait fails only after a minute
     /// in which a keyspace has no owner.
     func keyspaces() throws(ToolFailure) -> [OpenKeyspace] {
-        var end = SystemClock.monotonicMilliseconds + Self.quorumWaitMillisecondsMax
+        var end = SystemClock.monotonicTime + Self.quorumWaitMillisecondsMax
         while true {
             let catalog = try crdtState(OpenKeyspace.catalogPartition)
             do throws(ToolFailure) { return try OpenKeyspace.all(in: catalog, refusesConversion: true) } catch {
                 let listed = (try? connection.call("A2.KEYSPACE", "LIST"))?.elements ?? []
                 if !listed.isEmpty, listed.allSatisfy({ $0["owner"]?.integer != nil }) {
-                    end = SystemClock.monotonicMilliseconds + Self.quorumWaitMillisecondsMax
+                    end = SystemClock.monotonicTime + Self.quorumWaitMillisecondsMax
                 }
-                guard SystemClock.monotonicMilliseconds < end else { throw error }
+                guard SystemClock.monotonicTime < end else { throw error }
                 progress.show("waiting for the conversion of a keyspace")
                 MachineFacts.pause(milliseconds: 200)
             }

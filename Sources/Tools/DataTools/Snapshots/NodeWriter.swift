@@ -107,8 +107,8 @@ final class NodeWriter {
     /// Sends the rest, and repeats the postponed commands.
     func finish() throws(ToolFailure) {
         try flush()
-        let deadline = SystemClock.monotonicMilliseconds + Self.retryMillisecondsMax
-        while !postponed.isEmpty, SystemClock.monotonicMilliseconds < deadline {
+        let deadline = SystemClock.monotonicTime + Self.retryMillisecondsMax
+        while !postponed.isEmpty, SystemClock.monotonicTime < deadline {
             MachineFacts.pause(milliseconds: 500)
             for (key, command, _) in exchange(&postponed, with: []) {
                 try select(key.database)

@@ -3,12 +3,12 @@ import A2Base
 import A2Membership
 
 struct HeartbeatPace {
-    private(set) var nextMilliseconds: Int64 = 0
+    private(set) var nextDue: MonotonicTime = .zero
     /// The end of the backlog at the last heartbeat. `framesApplied` is the count of applied frames at that time.
     private var position: UInt64 = 0
     private var framesApplied: UInt64 = 0
 
-    mutating func start(_ now: Moment) { nextMilliseconds = now.monotonicMilliseconds }
+    mutating func start(_ now: Moment) { nextDue = now.monotonic }
 
     /// Plans the next heartbeat: sooner if the node has written or applied anything since the last.
     mutating func beat(
@@ -17,8 +17,8 @@ struct HeartbeatPace {
         let isBusy = position != self.position || framesApplied != self.framesApplied
         self.position = position
         self.framesApplied = framesApplied
-        nextMilliseconds =
-            now.monotonicMilliseconds + Self.intervalMilliseconds(isBusy: isBusy, memberCount: memberCount, settings)
+        nextDue =
+            now.monotonic + Self.intervalMilliseconds(isBusy: isBusy, memberCount: memberCount, settings)
     }
 
     /// A heartbeat lists every member and goes to every member, so a large cluster sends them less often.

@@ -34,7 +34,7 @@ extension PeerLink {
         var awaitsEntry = false
         /// The cursor and the monotonic time at the last request for an acknowledgement.
         var requestedPosition: UInt64 = 0
-        var requestedMilliseconds = Int64.min
+        var requestedAt = MonotonicTime.distantPast
         /// The peer has blocked clients, so frames for it should not be delayed.
         var hasWaiters = false
         var lag = WriteThrottle.Lag()
@@ -87,7 +87,7 @@ extension PeerLink {
         /// none of the peer's own writes is missing.
         var framesApplied: UInt64 = 0
         /// The monotonic time at which `framesApplied` last grew, or a piece of a large frame arrived.
-        var appliedMilliseconds = Int64.min
+        var appliedAt = MonotonicTime.distantPast
         var echoUnixMilliseconds: Int64 = 0
         var heartbeatDelay = HeartbeatDelay()
         /// The stream was resumed where it broke off, or version vectors have been compared since it began. Any missing
@@ -101,11 +101,11 @@ extension PeerLink {
         /// The state received so far, if it is the base of an empty partition.
         var stagedBase: StagedBase?
         /// The monotonic times at which the peer made and sent its last heartbeat that was not just a sign of life.
-        var lastBeat: (madeMilliseconds: Int64, sentMilliseconds: Int64)?
+        var lastBeat: (madeAt: MonotonicTime, sentAt: MonotonicTime)?
         /// The replicas that the peer's stable cut waits for; nil before its first heartbeat.
         var announcedCounted: [Replica]?
         /// The earliest monotonic time at which `askAboutLeads` may request another version report from this peer.
-        var nextLeadMilliseconds: Int64 = 0
+        var nextLead: MonotonicTime = .zero
         var question = HoldingQuestion()
         /// While this node leaves the cluster: the partitions in which the peer has every write that this node has.
         var coveredPartitions = PartitionSet()

@@ -27,7 +27,7 @@ struct WriteRecovery {
 
     private(set) var phase = Phase.decided
     private(set) var disk = Disk.unknown
-    private(set) var deadlineMilliseconds: Int64 = 0
+    private(set) var deadline: MonotonicTime = .zero
     /// The node has accepted writes although some peers had not answered.
     private(set) var isUnsure = false
     /// The directory was copied from another, or is an older state of itself.
@@ -52,14 +52,14 @@ struct WriteRecovery {
     var isAsking: Bool { phase == .asking || phase == .confirming }
     var isWhole: Bool { disk == .whole }
 
-    mutating func ask(until deadline: Int64) {
+    mutating func ask(until deadline: MonotonicTime) {
         invariant(phase == .decided, "a node asks twice for its earlier writes")
         phase = .asking
-        deadlineMilliseconds = deadline
+        self.deadline = deadline
     }
 
-    mutating func wait(until deadline: Int64) {
-        if isAsking { deadlineMilliseconds = deadline }
+    mutating func wait(until deadline: MonotonicTime) {
+        if isAsking { self.deadline = deadline }
     }
 
     mutating func confirm() {
