@@ -89,6 +89,21 @@ extension SimulatedCluster {
         }
     }
 
+    @Test("A login survives on a node that gets it before the session that it follows") func overtakingLogin() {
+        simulate(Layout(regions: [1, 1, 1], options: Self.sessions.options)) { cluster in
+            cluster.awaitEqualData(milliseconds: 20_000)
+            cluster.ask(cluster[2], "A2.LINK 1 DELAY 1000")
+            cluster.run("1 HSET login:a user 7", "1 DEL login:a")
+            cluster.pass(milliseconds: 200)
+            for step in ["3 DEL login:a", "1 HSET login:a user 8", "3 HSET login:a name new"] {
+                cluster.run(step)
+                cluster.pass(milliseconds: 150)
+            }
+            cluster.pass(milliseconds: 2000)
+            cluster.expectEverywhere("HMGET login:a user name", gives: "8 new")
+        }
+    }
+
     @Test("The DEL of a key that was watched or read overrules nothing") func dependentDeletions() {
         simulate(Self.sessions) { cluster in
             cluster.run("1 SET lock mine")

@@ -187,7 +187,8 @@ extension KeyHandle {
         case .deletionWins:
             let all = partition.pointee.values(database, name, hash).all
             guard !all.contains(where: { $0.valueType == .quota }),
-                all.contains(where: { partition.write(in: $0, database) { $0 == value.write } != nil })
+                all.contains(where: { partition.write(in: $0, database) { $0 == value.write } != nil }),
+                !all.contains(where: { partition.write(in: $0, database) { follows($0, value) } != nil })
             else { return }
             delete()
         case .laterWins:
@@ -205,6 +206,16 @@ extension KeyHandle {
             }
         }
         if existed, !exists { notify(.generic, "del") }
+    }
+
+    /// Whether the author of a write has had both the overruled write and its deletion. The frame that removed the overruled
+    /// write there is then on its way, and a removal of the whole key would take this write too.
+    private func follows(_ write: Stamp, _ value: OverruledValue) -> Bool {
+        guard write > max(value.write, value.deletion),
+            let index = partition.pointee.causal.dependencyChain.last(of: write.replica)
+        else { return false }
+        let seen = partition.pointee.causal.dependencyChain.origins[index].versions
+        return [value.write, value.deletion].allSatisfy { $0.replica == write.replica || seen.covers($0) }
     }
 }
 

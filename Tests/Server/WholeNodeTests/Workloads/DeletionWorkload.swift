@@ -91,8 +91,14 @@ final class DeletionWorkload: ClientWorkload {
         // A node that cannot write keeps an overruled value until it can.
         let guarantees = cluster.guarantees
         let isImpaired = guarantees.disturbances.contains { $0.kind != .cutLinks } || !guarantees.clockErrors.isEmpty
+        // A new value of a hash can arrive before a field of the former one, and the deletion that ended it.
+        let overruled = overruled(in: view)
+        let known = Set(view.journal.map(\.id))
+        let early = view.journal.filter {
+            view.shown.contains($0.id) && !overruled.contains($0.id) && !$0.seen.isSubset(of: known)
+        }
         cluster.expect(
-            isImpaired || overruled(in: view).isDisjoint(with: view.shown),
+            isImpaired || overruled.subtracting(early.flatMap(\.seen)).isDisjoint(with: view.shown),
             "node \(client.node.id) shows an overruled value of \(key(number)): \(view)")
     }
 
