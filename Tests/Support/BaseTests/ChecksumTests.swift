@@ -48,8 +48,9 @@ import Testing
     @Test("CRC32C is the same by instruction and by tables, whole and in parts, at every length")
     func lengths() {
         var random = SeededRandom(seed: 4)
-        let bytes = (0..<80).map { _ in UInt8(truncatingIfNeeded: random.next()) }
-        for length in 0...80 {
+        let bytes = (0..<2400).map { _ in UInt8(truncatingIfNeeded: random.next()) }
+        // From 768 bytes on, the instruction works on three stripes.
+        for length in Array(0...80) + [767, 768, 769, 1535, 1536, 1543, 2400] {
             bytes.withView { all in
                 let view = all.slice(0, length)
                 let whole = crc32c(view)
