@@ -1,7 +1,7 @@
 /// A cell's patches, in stamp order. None settles while a member is unreachable, so an insert must not scan them all.
 import A2Base
 
-/// A cache of two properties of a cell's latest patches: they commute, and they include no pack.
+/// A cache of properties of a cell's latest patches: they commute, and they include no pack.
 ///
 /// A peer's patch sorts before all patches that were written while it was in flight, thousands on a busy key. These
 /// stamps let a merge skip them. They are derived from the patches, and so take no part in equality.
@@ -10,6 +10,9 @@ struct PatchFacts: Equatable, Sendable {
     var firstCommuting = Stamp.distantFuture
     /// No patch from this stamp on is a pack.
     var firstUnpacked = Stamp.distantFuture
+    /// The replica of each of these stamps has no pack after it. After a network partition, all patches of a peer sort
+    /// before this node's packs.
+    var packless: [Stamp] = []
 
     static func == (_: Self, _: Self) -> Bool { true }
 }
@@ -18,13 +21,7 @@ extension Cell {
     mutating func insert(_ patch: Patch) {
         let index = patches.position(from: patch.stamp)
         let commutes = commutesWithLater(patch, at: index)
-        // A snapshot or a peer's state may have delivered the patch, possibly inside a pack, ahead of its frame. So only
-        // the patch at `index`, or a later pack, can be a duplicate.
-        let next = (index..<endOfPacks(after: index)).first {
-            countVisit()
-            return patches[$0].stamp.replica == patch.stamp.replica
-        }
-        if let next, patches[next].first <= patch.stamp { return }
+        if index < patches.count, contains(patch.stamp, from: index) { return }
         // Check only the neighbours, so that a debug build has the complexity of a release build.
         assert(index == 0 || patches[index - 1].stamp < patch.stamp, "patches out of order")
         assert(index == patches.count || patch.stamp <= patches[index].stamp, "patches out of order")
@@ -33,12 +30,32 @@ extension Cell {
         if commutes || patch.stamp < known.firstCommuting {
             patchFacts.firstCommuting = commutes ? min(known.firstCommuting, patch.stamp) : known.firstCommuting
         }
-        if patch.first == patch.stamp { patchFacts.firstUnpacked = known.firstUnpacked }
+        if patch.first == patch.stamp {
+            patchFacts.firstUnpacked = known.firstUnpacked
+            patchFacts.packless = known.packless
+        }
         guard patch.needsBase else { return }
         // An LSET permanently hides its author's earlier ones: any clear that removes it has seen them too.
         patches.removeAll {
             $0.stamp < patch.stamp && $0.stamp.replica == patch.stamp.replica && $0.target == patch.target
         }
+    }
+
+    /// Whether a snapshot or a peer's state has delivered the patch with this stamp ahead of its frame. It is then at
+    /// `index`, or inside a later pack.
+    private mutating func contains(_ stamp: Stamp, from index: Int) -> Bool {
+        if patches[index].stamp == stamp { return true }
+        if patchFacts.packless.contains(where: { $0.replica == stamp.replica && $0 <= stamp }) { return false }
+        let candidates = index..<endOfPacks(after: index)
+        let next = candidates.first {
+            countVisit()
+            return patches[$0].stamp.replica == stamp.replica
+        }
+        if let next { return patches[next].first <= stamp }
+        if candidates.count > 1 {
+            patchFacts.packless = patchFacts.packless.filter { $0.replica != stamp.replica } + [stamp]
+        }
+        return false
     }
 
     /// The position that follows the patch at `index`, if there is one, and all later packs.
