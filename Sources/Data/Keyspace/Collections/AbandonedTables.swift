@@ -1,4 +1,4 @@
-/// Frees the memory of deleted collections.
+/// Frees the memory of deleted collections, and of the keys that a peer has flushed.
 ///
 /// A large table is detached at once and its entries are freed in slices, so that no client waits for a million of them.
 import A2Base
@@ -62,7 +62,7 @@ struct AbandonedTables {
 }
 
 extension Partition {
-    /// Frees the detached cells of a collection, now or in slices.
+    /// Frees detached cells or keys, now or in slices.
     mutating func abandon(_ cells: UnsafeMutablePointer<CollectionStorage>) {
         var item = AbandonedTables.Item(cells: cells)
         if cells.pointee.count > AbandonedTables.entriesFreedAtOnceMax || faults.contains(.takesLargePaths) {

@@ -144,7 +144,7 @@ extension FrameContext {
 }
 
 extension Entry {
-    fileprivate func isPlain(coveredBy clear: FrameContext) -> Bool {
+    func isPlain(coveredBy clear: FrameContext) -> Bool {
         guard kind == .marked else { return !isUnsettled && clear.clears(stamp) }
         return stamp < clear.stamp && MarkedValue(self).isRemoved(by: clear.covers)
     }

@@ -243,6 +243,18 @@ extension UnsafeMutablePointer<CollectionStorage> {
     }
 }
 
+extension Partition {
+    /// Moves a database's keys to a new storage on the heap, for `abandon`, and leaves the database empty.
+    mutating func detachKeys(database: Int) -> UnsafeMutablePointer<CollectionStorage> {
+        let detached = UnsafeMutablePointer<CollectionStorage>.allocate(capacity: 1)
+        detached.initialize(to: CollectionStorage(.set, .standard, hashSeed: hashSeed, memory: .heap))
+        swap(&detached.pointee.table, &changeableTable(database).pointee)
+        ownedBytes += detached.pointee.bucketBytes
+        recountTableBytes()
+        return detached
+    }
+}
+
 extension UnsafeMutablePointer<Table> {
     /// Moves a database's table to the heap and leaves an empty one in its place.
     func detach() -> UnsafeMutablePointer<Table> {

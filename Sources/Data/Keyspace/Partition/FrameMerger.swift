@@ -296,35 +296,7 @@ struct FrameMerger {
         if !frame.isCovered(by: partition.pointee.causal.receiver.versions) {
             partition.pointee.causal.receiver.pendingClears.insert(frame, ofDatabase: database)
         }
-        if partition.pointee.coldBytes > 0 { clearColdKeys(database: database) }
-        var keys: [DatabaseKey] = []
-        var found: [Entry] = []
-        var position: UInt64? = 0
-        while let at = position {
-            position = partition.pointee.tables[database].visit(at) { slot in
-                if slot.entry.kind == .collection { return found.append(slot.entry) }
-                keys.append(DatabaseKey(database: database, key: slot.entry.key.array))
-            }
-        }
-        for key in keys { partition.pointee.mergeClear(key, frame, &context.pointee) }
-        for owner in found {
-            let collection = owner.openCollection(database: database, &partition.pointee)
-            CollectionClear(collection: collection, frame: frame).apply(&partition.pointee, &context.pointee)
-        }
-    }
-
-    private func clearColdKeys(database: Int) {
-        let table = partition.pointee.changeableTable(database)
-        var stubs: [Entry] = []
-        var position: UInt64? = 0
-        while let at = position { position = table.pointee.visit(at) { if $0.entry.isCold { stubs.append($0.entry) } } }
-        for stub in stubs {
-            guard
-                let slot = table.pointee.find(
-                    partition.pointee.hash(of: stub.key), where: { $0.address == stub.address })
-            else { continue }
-            _ = partition.pointee.clearCold(at: slot, database: database, by: frame, &context.pointee)
-        }
+        DatabaseClear(database: database, frame: frame, partition: partition, context: context).apply()
     }
 
     // MARK: The log of a standalone node
