@@ -46,7 +46,10 @@ public final class Backlog: @unchecked Sendable {
     public let capacity: Int
     /// The first position. Positions from before a restart are lower.
     public let start: UInt64
+    /// Every write changes `reserved` and reads the other fields, so it has a cache line to itself.
+    private let paddingBefore = InlineArray<7, UInt64>(repeating: 0)
     private let reserved: Atomic<UInt64>
+    private let paddingAfter = InlineArray<7, UInt64>(repeating: 0)
     /// The memory of the entries before this position may have been returned to the system.
     private let releasedEnd: Atomic<UInt64>
     /// Writers wait at this position while the memory there is being returned.
@@ -193,7 +196,7 @@ public final class Backlog: @unchecked Sendable {
     /// Writes the entry's word, which readers wait for.
     @inline(__always)
     private func publish(_ position: UInt64, _ length: Int, _ kind: Kind) {
-        word(at: position).pointee.store(Self.word(position, length, kind), ordering: .releasing)
+        word(at: position).pointee.store(Self.word(position, length, kind), ordering: .sequentiallyConsistent)
         if kind.isOwn { log?.noteOwnEntry() }
     }
 

@@ -139,8 +139,11 @@ public final class LogBuffer: Sendable {
         }
     }
 
+    /// Call after the entry is published. Only the first writer after each turn of the log writes to the flag's cache line.
     @inline(__always)
-    func noteOwnEntry() { ownEntries.store(true, ordering: .releasing) }
+    func noteOwnEntry() {
+        if !ownEntries.load(ordering: .sequentiallyConsistent) { ownEntries.store(true, ordering: .releasing) }
+    }
 
     func put(_ body: LargeBody, at position: UInt64) {
         besideCount.add(1, ordering: .relaxed)
@@ -165,7 +168,7 @@ public final class LogBuffer: Sendable {
     }
 
     /// Whether this node has written a frame since the last call. Call before reading the entries.
-    public func takeOwnEntries() -> Bool { ownEntries.exchange(false, ordering: .acquiringAndReleasing) }
+    public func takeOwnEntries() -> Bool { ownEntries.exchange(false, ordering: .sequentiallyConsistent) }
 
     public func consume(upTo position: UInt64) { consumedPosition.store(position, ordering: .releasing) }
 
