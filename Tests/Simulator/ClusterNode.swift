@@ -35,6 +35,23 @@ struct SimClock {
     }
 }
 
+extension PeerWorkers {
+    /// A job runs while it is awaited: at every third attempt, or when the wait has no limit.
+    fileprivate static var simulated: PeerWorkers {
+        var jobs: [Int: () -> Void] = [:]
+        var attemptCount = 0
+        return PeerWorkers(
+            lanes: Lanes(count: 4) { lanes, body in (0..<lanes).reversed().forEach(body) }, slotCount: 2,
+            start: { jobs[$0] = $1 },
+            wait: { slot, timeoutMilliseconds in
+                attemptCount += 1
+                guard jobs[slot] == nil || timeoutMilliseconds < 0 || attemptCount.isMultiple(of: 3) else { return nil }
+                jobs.removeValue(forKey: slot)?()
+                return 0
+            })
+    }
+}
+
 final class ClusterNode {
     struct Line {
         let severity: LogSeverity
@@ -114,19 +131,19 @@ final class ClusterNode {
         formerReplica = core.node.replica
         cluster = recovered.cluster
         isUnsure = recovered.isUnsure
-        // Every second node merges in lanes, the last one first, and stages even small frames.
+        // Every second node merges in lanes, the last one first, and treats even small merges as long ones.
         var settings = settings
-        var threads: MergeThreads?
+        var workers = PeerWorkers.none
         if settings.nodeNumber.isMultiple(of: 2) {
-            threads = MergeThreads(count: 4) { lanes, body in (0..<lanes).reversed().forEach(body) }
+            workers = .simulated
             settings.bounds.framesPerLaneMin = 1
             settings.bounds.stagedFrameBytesMin = 80
-            settings.bounds.flushedBytesPerTurnMax = 500
+            settings.bounds.briefMergeBytesMax = 500
         }
         stack = PeerStack(
             node: core.node, locking: PlainLending(), settings: settings,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
-            random: SeededRandom(seed: random.next()), threads: threads, recovered: recovered)
+            random: SeededRandom(seed: random.next()), workers: workers, recovered: recovered)
     }
 
     deinit { for link in links { Self.release(link) } }

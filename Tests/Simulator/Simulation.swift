@@ -219,7 +219,7 @@ public struct Simulation {
             counts.framesApplied += 1
             if frame.keys.contains(where: { $0.key == Workload.pair[0] }) { checkPair(node) }
             if frame.header.prev != latest { fail("\(frame.header) applied on \(latest)") }
-        case .waitsForCut: counts.held += 1
+        case .waitsForCut, .takesLong: counts.held += 1
         case .gap(let after):
             counts.gaps += 1
             if ahead == 0 || after != latest { fail("a gap after \(after) where there is none: \(frame.header)") }

@@ -95,14 +95,15 @@ public struct ReplicationBounds: Equatable, Sendable {
     public var linkOutputBytesMax = 16 * 1024 * 1024
     /// The size limit of one message of a state transfer.
     public var stateMessageBytesMax = workLimit(256 * 1024, small: 512)
-    /// The minimum number of frames that a parallel merge gives to one thread. Fewer are not worth waking a thread for.
-    public var framesPerLaneMin = workLimit(48, small: 2)
-    /// A frame of at least this size is staged in slices. A smaller one is merged in one step of a few milliseconds at
-    /// most.
+    /// The least work that a parallel merge gives to one thread, in small frames. Less is not worth waking a thread for.
+    public var framesPerLaneMin = workLimit(128, small: 2)
+    /// A frame of at least this size that replaces a collection is staged in slices. A smaller one is merged in one step
+    /// of a few milliseconds at most.
     public var stagedFrameBytesMin = workLimit(32 * 1024, small: 256)
-    /// Once the flush commands (FLUSHDB, FLUSHALL) received from peers have removed this many bytes in one turn,
-    /// further ones wait for a later turn.
-    public var flushedBytesPerTurnMax = workLimit(8 << 20, small: 512)
+    /// A merge that may read more than this runs on another thread.
+    public var briefMergeBytesMax = workLimit(256 * 1024, small: 512)
+    /// How long one turn of the peer thread may wait for such merges of frames.
+    public var mergePatienceMilliseconds = workLimit(100, small: 1)
 
     public init() {}
 }

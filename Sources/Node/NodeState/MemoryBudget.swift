@@ -23,7 +23,10 @@ public struct MemoryBudget: ~Copyable, Sendable {
     /// For each peer, the size of this node's data at which that peer will be full. `lowestPeerLimit` is their minimum.
     private let peerLimits = Guarded<[UInt8: Int]>([:])
     private let lowestPeerLimit = Atomic<Int>(.max)
+    /// Writes change `data` and read the limits, so it has a cache line to itself.
+    private let paddingBefore = InlineArray<7, UInt64>(repeating: 0)
     private let data = Atomic<Int>(0)
+    private let paddingAfter = InlineArray<7, UInt64>(repeating: 0)
     /// The part of `dataBytes` that is in strong keyspaces.
     public let strongBytes = Atomic<Int>(0)
     private let peak = Atomic<Int>(0)
@@ -74,7 +77,8 @@ public struct MemoryBudget: ~Copyable, Sendable {
     @inlinable @inline(__always)
     public var limitBytes: Int { limit.load(ordering: .relaxed) }
 
-    /// Memory of keys, values and tables in all partitions: exact under a limit, otherwise as of the last upkeep.
+    /// Memory of keys, values and tables in all partitions, as of the last upkeep. Under a limit, it is never off by more
+    /// than a thousandth of that limit.
     public var dataBytes: Int { data.load(ordering: .relaxed) }
 
     @inline(__always)
@@ -100,6 +104,11 @@ public struct MemoryBudget: ~Copyable, Sendable {
     public func report(_ partition: UnsafeMutablePointer<Partition>) {
         let change = partition.pointee.takeUnreportedBytes()
         if change != 0 { data.add(change, ordering: .relaxed) }
+    }
+
+    /// `report` for each write. It leaves small changes to later writes or to upkeep, because all threads share the total.
+    public func reportIfSignificant(_ partition: UnsafeMutablePointer<Partition>) {
+        report(changeBytes: partition.pointee.takeUnreportedBytes(bytesMin: limitBytes / 1024 / Slots.partitionCount))
     }
 
     /// The totals of all arenas at the last upkeep.

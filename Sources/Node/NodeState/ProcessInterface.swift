@@ -107,9 +107,9 @@ public struct ProcessInterface: Sendable {
     public var shiftWallClock: @Sendable (_ milliseconds: Int32) -> Void = { _ in }
     public var simulateDisk: @Sendable (_ isFull: Bool) -> Void = { _ in }
     public var hangDisk: @Sendable (_ milliseconds: Int64) -> Void = { _ in }
-    /// Announces that the peer thread is about to lock this partition for a long time, to join a peer's state, so that
-    /// the loops avoid it. Nil ends the reservation.
-    public var reserveForJoin: @Sendable (Int?) -> Void = { _ in }
+    /// Announces that a merge is about to lock this partition for a long time, so that the loops avoid it. Returns the
+    /// function that ends the reservation.
+    public var reserveForMerge: @Sendable (_ partition: Int) -> () -> Void = { _ in {} }
     /// Creates a temporary file. Returns nil on a node without a disk, and if the file cannot be created.
     public var makeSpool: @Sendable () -> Spool? = { nil }
     /// Why the process can open no further file; nil if it can.

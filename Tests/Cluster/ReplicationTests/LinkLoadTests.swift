@@ -42,11 +42,15 @@ import Testing
         let zeros = [UInt8](repeating: 0, count: 100_000)
         var output = ByteBuffer()
         zeros.withView { output.append(.frames(position: 7, frames: $0)) }
-        compression.compress(&output, from: 0, isCongested: true)
+        withUnsafeMutablePointer(to: &output) {
+            compression.add($0, from: 0, isCongested: true)
+            compression.compress(moment(0))
+        }
         let body = output.view.dropFirst(MessageEnvelope.prefixBytes + 1).array
         #expect(3000..<3300 ~= body.count)
         #expect(
-            zeros.withView { zeros in body.withView { compression.expand($0) == .frames(position: 7, frames: zeros) } })
+            zeros.withView { zeros in body.withView { compression.expand($0)?.0 == .frames(position: 7, frames: zeros) }
+            })
         for length in [0, 3, 20, 1000] { #expect(body.withView { compression.expand($0.slice(0, length)) == nil }) }
     }
 

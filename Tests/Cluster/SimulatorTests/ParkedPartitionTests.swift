@@ -27,14 +27,14 @@ import Testing
         #expect(scenario.run(1, "EXISTS {b}source") == .integer(1))
         #expect(scenario.shown("{c}count").count == 1)
         #expect(scenario.report(0).stableUnixMilliseconds < start + 1000)
-        core.node.parked.removeAll()
+        core.node.parked.remove(.all)
         scenario.pass(50)
         #expect(scenario.shown("{a}count").count == 1 && scenario.shown("{b}source").count == 1)
         #expect(scenario.sum(\.statesJoined) == states)
         #expect(scenario.rest() == [])
     }
 
-    @Test("A peer's large flush is merged over many turns, and the writes after it survive") func largeFlush() {
+    @Test("A peer's large flush is merged by other threads, and the writes after it survive") func largeFlush() {
         let scenario = DirectedScenario([[1, 2], [0, 2], [0, 1]])
         scenario.pass(3000)
         for key in 0..<100 { scenario.run(0, "SET key\(key) \(String(repeating: "v", count: 600))") }
@@ -43,7 +43,7 @@ import Testing
         scenario.run(0, "FLUSHALL")
         for key in 0..<10 { scenario.run(0, "INCR key\(key)") }
         scenario.pass(100)
-        // Only the second node has a small limit for each turn.
+        // Only the second node treats such small merges as long ones.
         #expect(scenario.run(2, "DBSIZE") == .integer(10))
         #expect(scenario.run(1, "DBSIZE") != .integer(10))
         scenario.pass(2000)

@@ -299,7 +299,7 @@ struct Fleet {
         trace?.append("\(node) ← \(frames[next].stamp): \(outcome)")
         switch outcome {
         case .applied: return true
-        case .waitsForCut: return false
+        case .waitsForCut, .takesLong: return false
         case .gap where frames[next].prev == applied && node != shadow:
             // The frame's dependencies cannot be resolved, so it counts as lost until a state transfer brings its
             // writes.

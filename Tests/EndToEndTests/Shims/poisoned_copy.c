@@ -8,7 +8,8 @@ static const char poison[] = "a value that crashes whoever merges it";
 static int merges(void) {
     char name[17] = "";
     prctl(PR_GET_NAME, name);
-    return !strcmp(name, "a2-peers") || !strncmp(name, "a2-merge", 8) || !strncmp(name, "a2-load", 7);
+    return !strcmp(name, "a2-peers") || !strncmp(name, "a2-lane", 7) || !strncmp(name, "a2-merge", 8) ||
+           !strncmp(name, "a2-load", 7);
 }
 
 // A release build also calls memcpy to decode a record into an array, whose count precedes its bytes. That is no merge.

@@ -75,10 +75,10 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     private var settleMilliseconds: Int64 { replicator.stability.settleCut.unixMilliseconds }
 
     /// Whether this node takes part in comparisons of the partition. The node must be a confirmed holder, because a
-    /// leaving one must not send keys to others. The partition must not be parked, nor await the repair of a skipped
+    /// leaving one must not send keys to others. The partition must not be busy, nor await the repair of a skipped
     /// write, which must not be copied back.
     func compares(_ partition: Int) -> Bool {
-        network.holdings.own.confirmed.contains(partition) && !node.parked.contains(partition)
+        network.holdings.own.confirmed.contains(partition) && !replicator.executor.isBusy(partition)
             && !node.quarantine.repairs.contains { $0.partition == partition }
             && (!quarantined.contains(partition) || network.now.monotonic >= repairsDue)
     }

@@ -261,7 +261,7 @@ extension PeerNetwork {
         } else {
             directLinks.noteOpened(target)
         }
-        let unsent = link.outgoing.pointee.array
+        let unsent = link.outgoing().pointee.array
         var seal: LinkSeal?
         if case .open(let opened) = link.sealed?.state { seal = opened }
         detach(link)

@@ -12,9 +12,14 @@ final class IncomingState {
     /// False once writing the temporary file has failed. The remaining pieces then stay in memory.
     private var maySpool = true
 
+    /// Several states of one link can wait for their joins.
+    private static func unspooledBytesMax(_ node: Node) -> Int {
+        workLimit(node.memory.share(of: .state) / RepairPlan.requestsPerLinkMax, small: 16 << 10)
+    }
+
     func append(_ piece: ByteView, on node: Node) {
         unspooled.append(piece)
-        guard maySpool, spool != nil || unspooled.count > workLimit(node.memory.share(of: .state), small: 16 << 10)
+        guard maySpool, spool != nil || unspooled.count > Self.unspooledBytesMax(node)
         else { return }
         spool = spool ?? node.process.makeSpool()
         maySpool = spool?.append(unspooled.view) == true

@@ -78,19 +78,19 @@ final class SealedConnection {
         return step
     }
 
-    func seal(_ output: inout ByteBuffer) {
+    func seal(_ output: inout ByteBuffer, on lanes: Lanes) {
         guard !output.isEmpty, case .open(var seal) = state else { return }
         if seal == nil { Self.move(&output, to: outgoing) }
-        seal?.seal(&output, into: &outgoing.pointee)
+        seal?.seal(&output, into: &outgoing.pointee, on: lanes)
         state = .open(seal)
         output.shrink(to: Self.bytesKept)
     }
 
-    func open(_ bytes: inout ByteBuffer) throws(MessageFailure) {
+    func open(_ bytes: inout ByteBuffer, on lanes: Lanes) throws(MessageFailure) {
         guard case .open(var seal) = state else { return }
         incoming.pointee.shrink(to: Self.bytesKept)
         if seal == nil { Self.move(&bytes, to: incoming) }
-        try seal?.open(&bytes, into: &incoming.pointee)
+        try seal?.open(&bytes, into: &incoming.pointee, on: lanes)
         state = .open(seal)
     }
 
@@ -102,9 +102,9 @@ final class SealedConnection {
 
 extension PeerLink {
     /// The bytes to write to the connection now.
-    var outgoing: UnsafeMutablePointer<ByteBuffer> {
+    func outgoing(on lanes: Lanes = .one) -> UnsafeMutablePointer<ByteBuffer> {
         guard let sealed else { return output }
-        sealed.seal(&output.pointee)
+        sealed.seal(&output.pointee, on: lanes)
         return sealed.outgoing
     }
 

@@ -73,7 +73,10 @@ final class PeerLink {
     /// Whether the current delivery (one call of `PeerNetwork.receive`) has expanded enough and must stop. The host
     /// checks only between deliveries whether the log is behind. One read can expand to more than the backlog holds,
     /// and the peer thread would then wait for a full disk with a partition locked.
-    var hasExpandedEnough: Bool { expandedBytes >= workLimit(1 << 20, small: 16 << 10) }
+    var hasExpandedEnough: Bool { expandedBytes >= Self.expandedBytesMax }
+    /// About how many more full messages the current delivery may expand.
+    var expansionsLeft: Int { 16 - 16 * expandedBytes / Self.expandedBytesMax }
+    private static var expandedBytesMax: Int { workLimit(1 << 20, small: 16 << 10) }
     /// The version of the member table last sent to the peer.
     private var tableTold: UInt64 = 0
     /// The rows received so far of a member table that is sent in several messages.

@@ -129,7 +129,7 @@ extension PeerNetwork {
         if holdings.isSpread { facts.soleCopyCounts = soleCopyCounts }
         facts.connected = links.filter(\.isEstablished).compactMap(\.peer)
         facts.resumePoints = peers.compactMap { peer in
-            peer.resumePosition.map {
+            (peer.resumeWithGaps ?? peer.resumePosition).map {
                 HandshakeFacts.ResumePoint(
                     peer.identity.replica, incarnation: peer.identity.incarnation, position: $0)
             }
@@ -414,6 +414,7 @@ extension PeerNetwork {
     func forgetResumePoint(of replica: Replica) {
         change(replica) {
             $0.resumePosition = nil
+            $0.resumeWithGaps = nil
             $0.resumeOnDisk = nil
         }
         storedResumePoints.removeAll { $0.replica == replica }

@@ -299,7 +299,7 @@ extension PeerNetwork {
     }
 
     /// The bytes to send on a link; nil if the link is gone.
-    public func output(link number: Int) -> UnsafeMutablePointer<ByteBuffer>? { link(number)?.outgoing }
+    public func output(link number: Int) -> UnsafeMutablePointer<ByteBuffer>? { link(number)?.outgoing(on: lanes) }
 
     // MARK: messages
 
@@ -310,9 +310,13 @@ extension PeerNetwork {
         if link.peerReplica == nil { hasNews = true }
         noteLife(of: link, now)
         link.expandedBytes = 0
+        defer {
+            dispatchCollected(now)
+            compression.endInput()
+        }
         guard let sealed = link.sealed else { return takeMessages(&bytes, link, now) }
         open(link, sealed: sealed, bytes: &bytes, now: now)
-        do { try sealed.open(&bytes) } catch { return fail(link, "\(error)") }
+        do { try sealed.open(&bytes, on: lanes) } catch { return fail(link, "\(error)") }
         takeMessages(&sealed.incoming.pointee, link, now)
     }
 
@@ -338,7 +342,7 @@ extension PeerNetwork {
                     // Close the link if too much is waiting. The next link resumes the stream.
                     if link.relayInbox.waiting.count > 2 * RelayInbox.bytesMax { close(link) }
                 } else {
-                    unwrap(message, latest: latest, link, now)
+                    unwrap(message, latest: latest, following: bytes.view.dropFirst(byteCount), link, now)
                     takeFromRelayInbox(link, now)
                 }
                 bytes.consume(byteCount)
@@ -356,8 +360,9 @@ extension PeerNetwork {
         while link.isEstablished, !link.hasExpandedEnough {
             if let part = inbox.takeNext() {
                 link.expandedBytes += part.frames.count
+                if part.position == 0 { dispatchCollected(now) }
                 let position = part.position == 0 ? link.receiving.receivedPosition : part.position
-                part.frames.withView { dispatch(.frames(position: position, frames: $0), link, now) }
+                part.frames.withView { collect($0, position: position, link, now) }
                 continue
             }
             guard !inbox.isBlocked,
@@ -370,11 +375,14 @@ extension PeerNetwork {
         inbox.waiting.shrink(to: 4096)
     }
 
-    private func unwrap(_ message: LinkMessage, latest: Stamp, _ link: PeerLink, _ now: Moment) {
+    private func unwrap(
+        _ message: LinkMessage, latest: Stamp, following: ByteView = .empty, _ link: PeerLink, _ now: Moment
+    ) {
         switch message {
         case .compressed(let body):
-            guard let inner = compression.expand(body) else { return fail(link, "a malformed compressed message") }
-            link.expandedBytes += compression.lastExpandedBytes
+            guard let (inner, byteCount) = compression.expand(body, following: following, countMax: link.expansionsLeft)
+            else { return fail(link, "a malformed compressed message") }
+            link.expandedBytes += byteCount
             unwrap(inner, latest: .zero, link, now)
         case .piece(let channel, let piece): take(piece, of: link.channel(channel), link, now)
         default: take(believed(message, latest: latest, link, now), link, now)
@@ -410,6 +418,9 @@ extension PeerNetwork {
         case .frames, .relay, .publish, .acknowledgementRequest, .acknowledgement: streamMessageCount &+= 1
         default: hasNews = true
         }
+        if case .frames(let position, let frames) = message { return collect(frames, position: position, link, now) }
+        dispatchCollected(now)
+        guard !link.isClosing else { return }
         switch message {
         case .members(let entries): receive(exchange(&link.arrivingMembers, with: []) + entries, link, now)
         case .firstMembers(let entries): collect(entries, link)

@@ -33,7 +33,10 @@ public final class PeerNetwork {
     var hasNews = true
     var streamMessageCount: UInt64 = 0
     var pace = SendPace()
-    let compression = LinkCompression()
+    /// The threads that share the work for each byte and each frame.
+    public let lanes: Lanes
+    let compression: LinkCompression
+    let collected = CollectedFrames()
     /// The time that the driver passed to the current call.
     private(set) var now = Moment(unixMilliseconds: 0, monotonicMilliseconds: 0)
 
@@ -89,10 +92,12 @@ public final class PeerNetwork {
         var faults: ReplicatorFaults { [] }
     #endif
 
-    init(node: Node, settings: ReplicationSettings, random: SeededRandom, recovered: RecoveredState) {
+    init(node: Node, settings: ReplicationSettings, random: SeededRandom, lanes: Lanes, recovered: RecoveredState) {
         var random = random
         self.settings = settings
         self.node = node
+        self.lanes = lanes
+        compression = LinkCompression(on: lanes)
         spares = OwnedSpares(recovered.cluster)
         format = AdoptedFormat(recovered.formatLevel)
         runs = RunState(recovered)
@@ -185,7 +190,14 @@ public final class PeerNetwork {
     func fillLinks(_ now: Moment) -> Bool {
         releaseFrames(now)
         var hasMore = false
-        for link in links where link.isEstablished { hasMore = fill(link, now) || hasMore }
+        for link in links where link.isEstablished {
+            let mark = link.output.pointee.count
+            hasMore = fill(link, now) || hasMore
+            guard link.isRemote, settings.compressesLinks else { continue }
+            compression.add(
+                link.output, from: mark, isCongested: link.congestedAt > now.monotonic - congestionMilliseconds)
+        }
+        compression.compress(now)
         return hasMore
     }
 
@@ -193,7 +205,6 @@ public final class PeerNetwork {
         pace.advance(
             tellableEnd: tellableEnd, awaitedPosition: node.cluster.acknowledgements.awaitedPosition,
             hasRemoteLinks: links.contains { $0.isRemote }, now)
-        compression.beginTurn(now)
         notify(.framesDue)
     }
 
@@ -217,13 +228,9 @@ public final class PeerNetwork {
     /// Lets the protocols send in turns until the output is full. Returns whether more could be sent at once.
     func fill(_ link: PeerLink, _ now: Moment) -> Bool {
         while link.unsentByteCount < outputBytesMax(link) {
-            let mark = link.output.pointee.count
             var hasSent = false
             for handler in streamProtocols where handler.send(link, now) { hasSent = true }
             if !hasSent, !sendPieces(link) { return false }
-            guard link.isRemote, settings.compressesLinks else { continue }
-            let isCongested = link.congestedAt > now.monotonic - congestionMilliseconds
-            compression.compress(&link.output.pointee, from: mark, isCongested: isCongested)
         }
         return link.isUpstream || link.hasPieces
     }
@@ -331,6 +338,8 @@ struct Peer {
     /// The position up to which the peer's backlog has been applied here, for resuming after a link failure; nil if
     /// unknown.
     var resumePosition: UInt64?
+    /// The position up to which the peer's backlog has arrived, while some of its earlier writes are still missing.
+    var resumeWithGaps: UInt64?
     /// The position up to which the peer's backlog is also on this node's disk.
     var resumeOnDisk: UInt64?
     /// The number of the link that this node dialled, which carries its frames to the peer. `downstream` is the link

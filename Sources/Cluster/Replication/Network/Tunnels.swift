@@ -151,7 +151,7 @@ extension PeerNetwork {
         detach(link)
         actions.append(
             .serveTunnel(
-                link: link.number, unsent: link.outgoing.pointee.array, to: end, between: [source, destination]))
+                link: link.number, unsent: link.outgoing().pointee.array, to: end, between: [source, destination]))
     }
 
     /// Records the helper through which `peer` is reached (nil for a direct path), ends its outage, and logs any

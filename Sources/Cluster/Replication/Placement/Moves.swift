@@ -86,8 +86,8 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     func tick(_ now: Moment) {
         if doubt != nil, network.formation.isMember, !replicator.recovery.isAsking { doubt = nil }
-        // A review and a change of phase lock partitions, so moves wait for the end of a long script.
-        guard holdings.isAnnouncing, node.parked.isEmpty else { return }
+        // A review and a change of phase lock partitions, so moves wait for the end of a long script or merge.
+        guard holdings.isAnnouncing, replicator.executor.busyPartitions.isEmpty else { return }
         if let position = holdings.pendingPosition, node.isOnDisk(position) {
             holdings.pendingPosition = nil
             apply(asks: false)
@@ -100,7 +100,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     }
 
     func nextTick(_ now: Moment) -> MonotonicTime {
-        if !node.parked.isEmpty { return .distantFuture }
+        if !replicator.executor.busyPartitions.isEmpty { return .distantFuture }
         if !discards.isEmpty { return now.monotonic }
         if holdings.pendingPosition != nil { return now.monotonic + Self.reviewMilliseconds }
         return isReviewDeferred && (isMoving || isViewOutdated) ? nextReview : .distantFuture
@@ -310,6 +310,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
 
     /// Applies a holding without waiting for the disk. Only for changes that promise the peers nothing.
     private func changeAtOnce(to next: Holding) {
+        replicator.longMerges.awaitMerges { _ in true }
         _ = node.cluster.holdings.prepareToLog(next, isUrgent: true)
         enter(next)
         apply(asks: true)

@@ -197,7 +197,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     private func serves(_ key: DatabaseKey) -> Bool { serves(key.key.withView { Slots.partition(of: $0) }) }
 
     private func isParked(_ key: DatabaseKey) -> Bool {
-        !node.parked.isEmpty && node.parked.contains(key.key.withView { Slots.partition(of: $0) })
+        replicator.executor.isBusy(key.key.withView { Slots.partition(of: $0) })
     }
 
     private func withQuota<Result>(_ key: DatabaseKey, _ now: Moment, _ body: (QuotaHandle) -> Result) -> Result {
@@ -263,7 +263,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
         let context = replicator.executor.context
         for _ in 0..<partitionsPerTick {
             nextPartition = (nextPartition + 1) % Slots.partitionCount
-            if node.parked.contains(nextPartition) { continue }
+            if replicator.executor.isBusy(nextPartition) { continue }
             guard serves(nextPartition) else {
                 replicator.executor.holdingQuotas(nextPartition) { $0.pointee.quotas.removeAccounts() }
                 continue

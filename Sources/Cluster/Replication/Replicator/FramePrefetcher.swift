@@ -16,13 +16,25 @@ struct FramePrefetcher {
     }
 
     private mutating func prefetch(_ frames: ByteView, _ partitions: PartitionArray, _ locking: some PartitionLocking) {
-        var keys = InlineArray<16, (partition: Int, database: Int, hash: UInt64)>(repeating: (0, 0, 0))
         var rest = frames
-        var count = 0
-        while count < keys.count, let frame = FrameCodec.peek(rest) {
+        Self.prefetch(partitions, locking) {
+            guard let frame = FrameCodec.peek(rest) else { return nil }
             rest = rest.dropFirst(frame.byteCount)
             // A single frame has no other to overlap with.
-            if count == 0, rest.isEmpty { break }
+            return frame.byteCount == frames.count ? nil : frame
+        }
+        unseenByteCount = rest.count
+    }
+
+    /// Prefetches the keys of as many frames as can overlap, which it takes from `next`.
+    @inline(__always)
+    static func prefetch(
+        _ partitions: PartitionArray, _ locking: some PartitionLocking,
+        next: () -> (partition: Int, records: ByteView, byteCount: Int)?
+    ) {
+        var keys = InlineArray<16, (partition: Int, database: Int, hash: UInt64)>(repeating: (0, 0, 0))
+        var count = 0
+        while count < keys.count, let frame = next() {
             partitions[frame.partition].prefetchState()
             // Reading partition 0 is enough: all partitions of a server have the same hash seed and number of
             // databases.
@@ -32,7 +44,6 @@ struct FramePrefetcher {
             keys[count] = (frame.partition, place.database, partitions[0].pointee.hash(of: place.key))
             count += 1
         }
-        unseenByteCount = rest.count
         for index in 0..<count {
             partitions[keys[index].partition].prefetchBucket(database: keys[index].database, hash: keys[index].hash)
         }

@@ -1,27 +1,16 @@
 /// Merges a large batch of frames on several threads, each with its own partitions: its *lane*.
 ///
-/// The peer thread waits meanwhile, so replication stays one state machine. A lane applies only small, valid frames
-/// that are next in their partition. It leaves any other to the peer thread, together with the later frames of that
-/// partition. That includes a transaction's removals, which must follow its writes, and frames that may wake a client,
-/// who then reads other keys. It also includes flushes, which the peer thread spreads over its turns.
+/// The peer thread waits meanwhile, so replication stays one state machine. A lane applies only valid frames that are
+/// next in their partition and quick to merge. It leaves any other to the peer thread, together with the later frames of
+/// that partition. That includes a transaction's removals, which must follow its writes, and frames that may wake a
+/// client, who then reads other keys.
 import A2Base
 import A2CRDT
 import A2Execution
 import A2Keyspace
+import A2Membership
 import A2NodeState
 import A2PeerWire
-
-/// The merge threads, which the server provides.
-public struct MergeThreads {
-    let count: Int
-    /// Calls `body` for each lane below `lanes` concurrently, and returns when all have finished.
-    let run: (_ lanes: Int, _ body: (Int) -> Void) -> Void
-
-    public init(count: Int, run: @escaping (_ lanes: Int, _ body: (Int) -> Void) -> Void) {
-        self.count = count
-        self.run = run
-    }
-}
 
 /// The frames that a lane may apply.
 struct LaneRules {
@@ -29,54 +18,62 @@ struct LaneRules {
     let partitions: PartitionSet
     let latestStamp: Stamp
     let level: FormatLevel
-    let frameBytesMax: Int
+    let bounds: ReplicationBounds
+}
+
+extension ReplicationBounds {
+    /// The most work that this frame may take without `LongMerges`. A frame that may be staged always goes there.
+    @inline(always)
+    func workBytesMax(forFrame records: ByteView) -> Int {
+        records.count < stagedFrameBytesMin || RecordCodec.beginsWithWrite(records) ? briefMergeBytesMax : 0
+    }
+}
+
+/// Where a frame is in its batch.
+private struct FramePlace {
+    let offset: Int
+    let byteCount: UInt32
+    let partition: UInt16
 }
 
 private final class Lane<Locking: PartitionLocking> {
     var executor: Executor<Locking>
-    private var frames = ByteBuffer()
-    /// The byte ranges in the batch of this lane's frames. `left` has those of the frames that it has left to the peer
-    /// thread.
-    private var places: [Range<Int>] = []
+    private var places: [FramePlace] = []
+    /// The byte ranges of the frames that this lane has left to the peer thread.
     private(set) var left: [Range<Int>] = []
 
-    init(_ executor: consuming Executor<Locking>) {
-        executor.context.pointee.streamReceipts = StreamReceipts()
-        self.executor = executor
-    }
+    init(_ executor: consuming Executor<Locking>) { self.executor = executor }
 
-    func select(from batch: ByteView, lane: Int, of count: Int) {
-        frames.removeAll()
+    func select(from all: [FramePlace], lane: Int, of count: Int) {
         places.removeAll(keepingCapacity: true)
-        var offset = 0
-        while let (partition, byteCount) = try? FrameCodec.place(of: batch.dropFirst(offset)) {
-            if partition * count / Slots.partitionCount == lane {
-                frames.append(batch.slice(offset, byteCount))
-                places.append(offset..<offset + byteCount)
-            }
-            offset += byteCount
-        }
+        for place in all where Int(place.partition) * count / Slots.partitionCount == lane { places.append(place) }
     }
 
-    func merge(_ rules: LaneRules) {
+    func merge(_ batch: ByteView, _ rules: LaneRules) {
         left.removeAll(keepingCapacity: true)
         var open = rules.partitions
-        var prefetcher = FramePrefetcher()
-        var rest = frames.view
-        for place in places {
-            prefetcher.prepare(rest, executor.partitions, executor.locking)
-            let bytes = rest.slice(0, place.count)
-            rest = rest.dropFirst(place.count)
+        var prefetchedCount = 0
+        for (index, place) in places.enumerated() {
+            if index == prefetchedCount {
+                FramePrefetcher.prefetch(executor.partitions, executor.locking) {
+                    guard prefetchedCount < places.count else { return nil }
+                    prefetchedCount += 1
+                    return FrameCodec.peek(batch.dropFirst(places[prefetchedCount - 1].offset))
+                }
+            }
+            let bytes = batch.slice(place.offset, Int(place.byteCount))
             if let (header, records, _) = try? FrameCodec.decode(bytes, upTo: rules.level),
                 open.contains(header.partition), header.origin == rules.origin, header.stamp <= rules.latestStamp,
-                bytes.count < rules.frameBytesMax, !header.isGrouped || !RecordCodec.containsRemoval(records),
-                !RecordCodec.beginsWithFlush(records),
-                executor.receiveUnlessParked(header, records: records, bytes: bytes, avoidsWaiters: true) == .applied
+                records.count <= MemoryGrant.ungrantedBytesMax,
+                !header.isGrouped || !RecordCodec.containsRemoval(records),
+                executor.receiveUnlessParked(
+                    header, records: records, bytes: bytes, workBytesMax: rules.bounds.workBytesMax(forFrame: records),
+                    avoidsWaiters: true) == .applied
             {
                 continue
             }
-            open.remove(FrameCodec.partition(ofOwn: bytes))
-            left.append(place)
+            open.remove(Int(place.partition))
+            left.append(place.offset..<place.offset + bytes.count)
         }
         executor.writeStreamReceipts()
     }
@@ -91,53 +88,49 @@ final class ParallelMerge<Locking: PartitionLocking> {
         let left: [Range<Int>]
     }
 
-    private let threads: MergeThreads
+    private let threads: Lanes
     private let framesPerLaneMin: Int
     private var lanes: [Lane<Locking>] = []
+    private var places: [FramePlace] = []
 
-    /// A longer batch is not merged in parallel: it contains a large frame, which is not worth copying.
-    private static var batchBytesMax: Int { 2 << 20 }
+    /// Checking and copying this many bytes takes about as long as merging one small frame.
+    private static var bytesPerFrame: Int { 512 }
 
-    init(_ threads: MergeThreads, framesPerLaneMin: Int) {
+    init(_ threads: Lanes, framesPerLaneMin: Int) {
         self.threads = threads
         self.framesPerLaneMin = framesPerLaneMin
     }
 
-    /// Merges the batch's whole frames in lanes. Returns nil, with nothing merged, if the batch is too long or has too
-    /// few frames or partitions for two lanes.
-    func merge(_ batch: ByteView, beside main: borrowing Executor<Locking>, rules: () -> LaneRules) -> Outcome? {
+    /// Merges the batch's whole frames in lanes. Returns nil, with nothing merged, if the batch has too little work or
+    /// too few partitions for two lanes.
+    func merge(_ batch: ByteView, beside main: inout Executor<Locking>, rules: LaneRules) -> Outcome? {
         var partitions = PartitionSet()
-        var frameCount = 0
         var end = 0
-        while let (partition, byteCount) = try? FrameCodec.place(of: batch.dropFirst(end)) {
+        places.removeAll(keepingCapacity: true)
+        while let (partition, byteCount) = try? FrameCodec.place(of: batch.dropFirst(end)),
+            let length = UInt32(exactly: byteCount)
+        {
             partitions.insert(partition)
-            frameCount += 1
+            places.append(FramePlace(offset: end, byteCount: length, partition: UInt16(partition)))
             end += byteCount
         }
-        let count = min(threads.count, frameCount / framesPerLaneMin, partitions.count)
-        guard count > 1, end <= Self.batchBytesMax else { return nil }
-        while lanes.count < count {
-            let random = SeededRandom(seed: main.context.pointee.random.next())
-            lanes.append(
-                Lane(Executor(node: main.node, locking: main.locking, statistics: main.statistics, random: random)))
-        }
+        let count = min(threads.count, (places.count + end / Self.bytesPerFrame) / framesPerLaneMin, partitions.count)
+        guard count > 1 else { return nil }
+        while lanes.count < count { lanes.append(Lane(main.makeHelper(statistics: main.statistics))) }
         let lanes = lanes.prefix(count)
         for lane in lanes {
-            lane.executor.context.pointee.nowMilliseconds = main.context.pointee.nowMilliseconds
-            lane.executor.context.pointee.access = main.context.pointee.access
+            lane.executor.takeTime(from: main)
+            lane.executor.keepOut(of: main.reserved)
         }
-        let rules = rules()
-        threads.run(count) { index in
-            lanes[index].select(from: batch, lane: index, of: count)
-            lanes[index].merge(rules)
+        threads.forEach(count) { [places] index, _ in
+            lanes[index].select(from: places, lane: index, of: count)
+            lanes[index].merge(batch, rules)
         }
-        for lane in lanes {
-            let context = lane.executor.context
-            main.context.pointee.logEntriesWritten &+= exchange(&context.pointee.logEntriesWritten, with: 0)
-            main.context.pointee.framesWritten &+= exchange(&context.pointee.framesWritten, with: 0)
-            main.context.pointee.frameBytes &+= exchange(&context.pointee.frameBytes, with: 0)
-        }
+        for lane in lanes { main.takeCounts(from: &lane.executor) }
         let left = lanes.flatMap(\.left).sorted { $0.lowerBound < $1.lowerBound }
-        return Outcome(byteCount: end, appliedCount: frameCount - left.count, left: left)
+        return Outcome(byteCount: end, appliedCount: places.count - left.count, left: left)
     }
+
+    /// Whether a batch of this size can have work for two lanes.
+    func mayDivide(byteCount: Int) -> Bool { byteCount >= 2 * framesPerLaneMin * 24 }
 }

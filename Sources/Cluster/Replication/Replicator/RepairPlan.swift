@@ -18,6 +18,8 @@ struct RepairPlan {
         /// Do not request before this time: the writes may still arrive as frames.
         var due: MonotonicTime
         var request: UInt64?
+        /// The requested state has arrived, and is not joined yet.
+        var hasArrived = false
         /// More writes went missing while the request was outstanding.
         var isRenewed = false
         /// The memory that the partition's last received state needed, if it did not fit; otherwise 0.
@@ -27,6 +29,8 @@ struct RepairPlan {
     /// In order of partition, then link.
     private(set) var needs: [Need] = []
     private var nextRequest: UInt64 = 1
+    /// Requests continue after the last joined partition, so that a resync whose link breaks does not begin again.
+    private var nextPartition = 0
 
     static let requestsPerLinkMax = 4
     /// The retry delay for a need whose stamps are ahead of the local clock, or whose frames are in flight.
@@ -93,7 +97,8 @@ struct RepairPlan {
         var taken: [(need: Need, request: UInt64)] = []
         var covered: [Int] = []
         var asked = -1
-        for index in needs.indices {
+        let first = place(partition: nextPartition, link: .min)
+        for index in [first..<needs.count, 0..<first].joined() {
             let need = needs[index]
             if isAskedFrom(index) { asked = need.partition }
             guard need.request == nil else { continue }
@@ -111,10 +116,11 @@ struct RepairPlan {
             free[link].count -= 1
             asked = need.partition
             needs[index].request = nextRequest
+            needs[index].hasArrived = false
             taken.append((needs[index], nextRequest))
             nextRequest += 1
         }
-        for index in covered.reversed() { needs.remove(at: index) }
+        for index in covered.sorted(by: >) { needs.remove(at: index) }
         return taken
     }
 
@@ -145,11 +151,20 @@ struct RepairPlan {
         needs.lazy.filter { $0.request == nil && $0.due > now }.map(\.due).min()
     }
 
-    /// Removes the need whose requested state has been joined, or makes it due again if it was renewed. Returns its
-    /// partition; nil for an unknown request.
-    mutating func finish(request: UInt64, link: Int) -> Int? {
-        guard let index = needs.firstIndex(where: { $0.request == request && $0.link == link }) else { return nil }
-        let partition = needs[index].partition
+    private func index(request: UInt64, link: Int) -> Int? {
+        needs.firstIndex { $0.request == request && $0.link == link }
+    }
+
+    func isOutstanding(request: UInt64, link: Int) -> Bool { index(request: request, link: link) != nil }
+
+    mutating func noteArrival(request: UInt64, link: Int) {
+        if let index = index(request: request, link: link) { needs[index].hasArrived = true }
+    }
+
+    /// Removes the need whose requested state has been joined, or makes it due again if it was renewed.
+    mutating func finish(request: UInt64, link: Int) {
+        guard let index = index(request: request, link: link) else { return }
+        nextPartition = needs[index].partition + 1
         if needs[index].isRenewed {
             needs[index].isRenewed = false
             needs[index].request = nil
@@ -157,21 +172,21 @@ struct RepairPlan {
         } else {
             needs.remove(at: index)
         }
-        return partition
     }
 
     /// Makes the need due again at `time`. Call if the received state could not be joined yet; `lackingBytes`
     /// is set if memory was the reason.
     mutating func postpone(request: UInt64, link: Int, until time: MonotonicTime, lackingBytes: Int = 0) {
-        guard let index = needs.firstIndex(where: { $0.request == request && $0.link == link }) else { return }
+        guard let index = index(request: request, link: link) else { return }
         needs[index].request = nil
         needs[index].isRenewed = false
         needs[index].due = time
         needs[index].lackingBytes = lackingBytes
     }
 
+    /// The partition of a request whose state has yet to arrive.
     func partition(request: UInt64, link: Int) -> Int? {
-        needs.first { $0.request == request && $0.link == link }?.partition
+        needs.first { $0.request == request && $0.link == link && !$0.hasArrived }?.partition
     }
 
     mutating func removeAll(partition: Int) { needs.removeAll { $0.partition == partition } }

@@ -47,6 +47,7 @@ extension Replicator {
 
     /// Sends what still fits into the links, before they are closed.
     func sendLast(_ now: Moment) {
+        longMerges.awaitMerges { _ in true }
         if let handOver { nameMembersBehind(handOver.position) }
         beat(now)
         network.releaseFrames(now)

@@ -134,6 +134,8 @@ extension Replicator {
         node.isLoading = true
         recoveryGate = .recovering
         probe("a node gives up its cluster")
+        longMerges.awaitMerges { _ in true }
+        while longMerges.takeOutcome(beside: &executor) != nil {}
         network.startOver()
         stability = Stability()
         fences = VersionVector()

@@ -43,6 +43,7 @@ extension Replicator {
     func startDepartures(_ gone: [Replica]) {
         if gone.isEmpty, departures.isEmpty { return }
         for replica in gone { held.removeAll(origin: replica) }
+        longMerges.awaitMerges(of: gone.contains)
         if departures.update(adding: gone, members: network.members.present.filter { $0.replica != replica }) {
             HoldingExchange(network: network).askAfterDeparture()
         }

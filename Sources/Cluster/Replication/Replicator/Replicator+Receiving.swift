@@ -1,4 +1,5 @@
 /// The downstream side of a link: receives a peer's frames and heartbeats.
+import A2Backlog
 import A2Base
 import A2CRDT
 import A2Execution
@@ -14,9 +15,11 @@ extension Replicator {
         // Drop the peer's held frames if some belong to transactions. The new stream resends them completely and in
         // order, whereas some may have been dropped here for lack of room.
         if let origin = link.peerReplica, held.hasGrouped(origin: origin) { held.removeAll(origin: origin) }
-        link.receiving.isResumed = resume != nil
+        // A stream that resumes after gaps keeps the loaded partitions up to date, and the version report shows the rest.
+        let applied = resume.map { min($0, link.peerReplica.flatMap(network.peer)?.resumePosition ?? 0) }
+        link.receiving.isResumed = resume != nil && applied == resume
         link.receiving.receivedPosition = resume ?? 0
-        link.receiving.appliedPosition = resume ?? 0
+        link.receiving.appliedPosition = applied ?? 0
         link.receiving.comparison.restart()
     }
 
@@ -55,8 +58,9 @@ extension Replicator {
         if node.memory.isFullOfMerges { executor.evictForPeers() }
         let fetch = node.memory.hasTier ? executor.fetchColdValues(forFrames: bytes) : nil
         defer { withExtendedLifetime(fetch) {} }
-        guard let parallel, let origin = link.peerReplica, faults.isEmpty, !stallsFrames,
-            let outcome = parallel.merge(bytes, beside: executor, rules: { laneRules(origin: origin, now) })
+        guard let parallel, parallel.mayDivide(byteCount: bytes.count), let origin = link.peerReplica, faults.isEmpty,
+            !stallsFrames, case let rules = laneRules(origin: origin, now),
+            let outcome = parallel.merge(bytes, beside: &executor, rules: rules)
         else { return acceptWholeFrames(bytes, link, now) }
         let count = UInt64(outcome.appliedCount)
         network.counters.framesReceived &+= count
@@ -77,7 +81,7 @@ extension Replicator {
         return LaneRules(
             origin: origin, partitions: held.isEmpty ? received : received.subtracting(PartitionSet(held.occupied)),
             latestStamp: network.clock.latestFollowed(now), level: network.settings.readableLevel,
-            frameBytesMax: network.settings.bounds.stagedFrameBytesMin)
+            bounds: network.settings.bounds)
     }
 
     private func acceptWholeFrames(_ bytes: ByteView, _ link: PeerLink, _ now: Moment) -> Int? {
@@ -108,7 +112,7 @@ extension Replicator {
                 // The stream is making progress, so the frame need not be fetched from another peer: see `isCatchingUp`.
                 link.receiving.appliedAt = now.monotonic
                 if let (partition, stamp, records) = FrameCodec.peekLarge(rest), mayStage(in: partition) {
-                    _ = staged.stage(records, stamp: stamp, partition: partition, link: link.number, executor)
+                    staged.stage(records, stamp: stamp, partition: partition, link: link.number, executor)
                 }
                 break
             }
@@ -125,47 +129,46 @@ extension Replicator {
     @inline(always)
     private func merge(_ header: FrameHeader, records: ByteView, bytes: ByteView, link: Int) -> MergeOutcome? {
         if postponed.contains(header.partition) { return nil }
-        let outcome: MergeOutcome? =
-            if RecordCodec.beginsWithFlush(records) {
-                mergeFlush(header, records: records, bytes: bytes)
-            } else if bytes.count < network.settings.bounds.stagedFrameBytesMin {
-                executor.receiveUnlessParked(header, records: records, bytes: bytes)
-            } else {
-                mergeLarge(header, records: records, bytes: bytes, link: link)
-            }
+        var outcome = executor.receiveUnlessParked(
+            header, records: records, bytes: bytes,
+            workBytesMax: network.settings.bounds.workBytesMax(forFrame: records))
+        if outcome == .takesLong { outcome = mergeLong(header, records: records, bytes: bytes, link: link) }
         if outcome == nil { postponed.insert(header.partition) }
         return outcome
     }
 
-    /// Merges a flush within this turn's budget; nil if it is postponed. The frames of FLUSHALL arrive together, and
-    /// each visits every key of its partition. Merged in one turn, they would keep this node silent until its peers
-    /// close their links.
+    /// Returns nil if no slot is free, or the merge still runs. The frame is then held like any other that is postponed,
+    /// and its retry finds it applied.
     @inline(never)
-    private func mergeFlush(_ header: FrameHeader, records: ByteView, bytes: ByteView) -> MergeOutcome? {
-        guard flushedBytesInTurn < network.settings.bounds.flushedBytesPerTurnMax,
-            let bytesBefore = usedBytes(of: header.partition)
-        else { return nil }
-        let outcome = executor.receiveUnlessParked(header, records: records, bytes: bytes)
-        flushedBytesInTurn += max(bytesBefore - (usedBytes(of: header.partition) ?? 0), 0)
-        return outcome
+    private func mergeLong(_ header: FrameHeader, records: ByteView, bytes: ByteView, link: Int) -> MergeOutcome? {
+        if let malformed = longMerges.malformedFrame, malformed == (header.partition, header.stamp) {
+            return .malformed
+        }
+        guard longMerges.hasFreeSlot else { return nil }
+        let stages = records.count >= settings.bounds.stagedFrameBytesMin && mayStage(in: header.partition)
+        let frame =
+            stages ? staged.take(records, stamp: header.stamp, partition: header.partition, link: link, executor) : nil
+        // No merge may outlast the log.
+        let patience = handOver == nil ? settings.bounds.mergePatienceMilliseconds : nil
+        return longMerges.merge(
+            LargeBody(copying: bytes), header, staged: frame, patienceMilliseconds: patience, beside: &executor)
     }
 
-    private func usedBytes(of index: Int) -> Int? {
-        let partition = node.partitions[index]
-        return executor.sliceUnlessParked(of: index) { partition.pointee.usedBytes }
-    }
-
-    @inline(never)
-    private func mergeLarge(_ header: FrameHeader, records: ByteView, bytes: ByteView, link: Int) -> MergeOutcome? {
-        defer { staged.discard(executor) { number, _ in number == link } }
-        guard mayStage(in: header.partition), executor.versions(header.partition)[header.origin] == header.prev,
-            let frame = staged.stage(records, stamp: header.stamp, partition: header.partition, link: link, executor)
-        else { return executor.receiveUnlessParked(header, records: records, bytes: bytes) }
-        return executor.receive(header, records: records, bytes: bytes, staged: frame)
+    /// Takes the outcomes of the long merges that have ended. Call before each full turn, so that the protocols which
+    /// wait for the end of all merges can act before the next one starts.
+    func finishLongMerges(_ now: Moment) {
+        while let outcome = longMerges.takeOutcome(beside: &executor) {
+            switch outcome {
+            case .state(let state, let report): finishJoin(of: state, report, now)
+            case .frame(let partition, let stamp, let outcome):
+                if outcome == .applied { network.counters.framesApplied &+= 1 }
+                if outcome == .malformed { longMerges.malformedFrame = (partition, stamp) }
+            }
+        }
     }
 
     func retryPostponed(_ now: Moment) {
-        guard !postponed.isEmpty, case let free = postponed.subtracting(node.parked.partitions), !free.isEmpty else {
+        guard !postponed.isEmpty, case let free = postponed.subtracting(executor.busyPartitions), !free.isEmpty else {
             return
         }
         postponed = postponed.subtracting(free)
@@ -236,7 +239,7 @@ extension Replicator {
             {
                 need(header.partition, upTo: header.stamp, link, renews: false, now)
             }
-        case .waitsForCut, nil:
+        case .waitsForCut, .takesLong, nil:
             hold(header, bytes: bytes, link: link, now: now)
         case .fork:
             probe("two histories of one replica meet")
@@ -346,7 +349,7 @@ extension Replicator {
                 case .fork:
                     dropped.append(frame.header.origin)
                     return true
-                case .gap, .waitsForCut, nil: return false
+                case .gap, .waitsForCut, .takesLong, nil: return false
                 }
             }
         }
@@ -358,6 +361,8 @@ extension Replicator {
     /// Whether any of the peer's own writes is missing. Until they arrive, its heartbeats cannot be accepted.
     func hasHoles(_ link: PeerLink) -> Bool {
         guard let peer = link.peerReplica else { return true }
+        // A heartbeat must not overtake a state either, because that has to be joined under the earlier cut.
+        if !longMerges.isIdle, longMerges.hasWork(of: peer) { return true }
         if held.isEmpty, repair.isEmpty { return link.receiving.comparison.awaitsReport }
         let filling = network.holdings.filling
         return link.receiving.comparison.awaitsReport || held.count(origin: peer, except: filling) > 0
@@ -367,14 +372,27 @@ extension Replicator {
     /// If none of the peer's own writes is missing, advances the applied position and accepts a deferred heartbeat.
     /// Call after anything that may have filled a link's last gap.
     func noteProgress(_ link: PeerLink, _ now: Moment) {
-        guard !hasHoles(link) else { return }
+        guard !hasHoles(link) else { return noteResumePointWithGaps(link) }
         network.notify(.streamApplied(link))
         link.receiving.appliedPosition = link.receiving.receivedPosition
         link.receiving.framesApplied = link.receiving.framesReceived
-        if let peer = link.peerReplica { network.change(peer) { $0.resumePosition = link.receiving.appliedPosition } }
+        if let peer = link.peerReplica {
+            network.change(peer) {
+                $0.resumePosition = link.receiving.appliedPosition
+                $0.resumeWithGaps = nil
+            }
+        }
         guard let heartbeat = link.receiving.heartbeat else { return }
         link.receiving.heartbeat = nil
         take(heartbeat, link, now)
+    }
+
+    /// Lets the next link continue the stream where this one is. Otherwise a resync under writes would have to fetch its
+    /// finished partitions again. Release 0.12 would take that position for an acknowledgement.
+    private func noteResumePointWithGaps(_ link: PeerLink) {
+        guard link.isEstablished, let peer = link.peerReplica, network.format.level >= .fourth else { return }
+        let position = link.receiving.receivedPosition
+        network.change(peer) { $0.resumeWithGaps = position > link.receiving.appliedPosition ? position : nil }
     }
 
     func receive(_ heartbeat: Heartbeat, _ link: PeerLink, _ now: Moment) {

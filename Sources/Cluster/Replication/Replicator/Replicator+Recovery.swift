@@ -71,7 +71,8 @@ extension Replicator {
     func advanceRecovery(_ now: Moment) {
         if recovery.open() { recoveryGate = nil }
         if recovery.isCopy, !recovery.isAsking, node[gate: .barred] == nil { settleHomeAlone() }
-        guard recovery.isAsking, !network.isDoubted, network.formation.isMember else { return }
+        // A join that has begun may still bring writes of this node.
+        guard recovery.isAsking, !network.isDoubted, network.formation.isMember, !longMerges.isJoining else { return }
         if faults.contains(.noGate) { return openGate(isSure: true, now) }
         // Pending departures must end first: peers may have received writes of a departed replica since they answered,
         // so they are asked once more.

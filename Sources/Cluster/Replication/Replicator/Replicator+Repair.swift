@@ -1,4 +1,4 @@
-/// Catch-up by state transfer: compares version vectors, requests states, and joins them.
+/// Catch-up by state transfer: compares version vectors, and requests states.
 ///
 /// A peer reports the version vectors of all its partitions when a link starts, when this node has fallen out of its
 /// backlog, and on request. If one is ahead, this node requests the partition's state and sends its own vector. Writes
@@ -100,7 +100,7 @@ extension Replicator {
         node.memory.unmergedBytes.store(repair.unmergedBytes, ordering: .relaxed)
         guard !repair.isEmpty else { return }
         let catchingUp = recovery.isAsking ? [] : network.peers.map(\.identity.replica).filter { isCatchingUp($0, now) }
-        let waiting = postponed.union(node.parked.partitions)
+        let waiting = postponed.union(executor.busyPartitions)
         let due = repair.takeDue(
             now: now.monotonic, isOpen: { self.network.link($0)?.isEstablished == true },
             isCovered: { self.executor.versions($0.partition).covers($0.wanted) },
@@ -129,107 +129,6 @@ extension Replicator {
         noteProgress(link, now)
     }
 
-    func receiveState(
-        _ link: PeerLink, request: UInt64, partition: Int, isLast: Bool, _ body: ByteView, _ now: Moment
-    ) {
-        guard repair.partition(request: request, link: link.number) == partition else {
-            return network.fail(link, "a state that was not requested")
-        }
-        // A link's states arrive one after another, never interleaved.
-        if link.receiving.stateRequest != request {
-            link.receiving.stateRequest = request
-            link.incomingState = IncomingState()
-            link.receiving.stagedBase =
-                network.holdings.filling.contains(partition) ? executor.stageBase(partition) : nil
-        }
-        link.incomingState?.append(body, on: node)
-        link.receiving.stagedBase?.load(body, executor.context.pointee)
-        if let bytes = link.receiving.stagedBase?.usedBytes, !node.memory.admitsState(bytes: bytes, isStaged: true) {
-            link.receiving.stagedBase = nil
-        }
-        guard isLast else { return }
-        let ownBefore = executor.versions(partition)[replica]
-        let source = link.receiving.question.stateSource.take()
-        let staged = link.receiving.stagedBase.take()
-        guard let state = link.incomingState.take()?.finish(), !node.parked.contains(partition) else {
-            return postpone(request, link, now)
-        }
-        if partition != StoredUsers.partition, staged?.usedBytes == nil,
-            !node.memory.admitsState(bytes: state.view.count),
-            case let bytes = state.view.newStateBytes, !node.memory.admitsState(bytes: bytes)
-        {
-            probe("a state does not fit into memory")
-            return postpone(request, link, now, lackingBytes: bytes)
-        }
-        let outcome: StateJoinOutcome
-        do {
-            outcome = try executor.join(
-                partition, state: state, staged: staged, limit: network.clock.latestFollowed(now),
-                adoptsOwnWrites: recovery.isAsking)
-        } catch {
-            probe("the differences of a state do not fit into memory")
-            return postpone(request, link, now, lackingBytes: error.neededBytes)
-        }
-        switch outcome {
-        case .ahead:
-            // The state has stamps too far ahead of this node's clock. Request it again until the clock has reached
-            // them.
-            probe("a state is ahead of the clock")
-            network.counters.framesAhead &+= 1
-            return postpone(request, link, now)
-        case .joined(let keysChanged):
-            probe("a resync has merged a partition")
-            if executor.versions(partition)[replica] > ownBefore { recovery.noteComeBack() }
-            if let source { noteBase(partition, phase: source.phase, floor: source.floor) }
-            network.counters.statesJoined &+= 1
-            network.counters.keysRepaired &+= UInt64(keysChanged)
-            if let peer = link.peer { network.change(peer.replica) { $0.keysRepaired &+= UInt64(keysChanged) } }
-        case .malformed: return network.fail(link, "a malformed state")
-        case .unknownVersion(let version):
-            return network.fail(
-                link, "a state of format version \(version), where this build reads \(StateExport.version)")
-        }
-        #if DEBUG
-            if faults.contains(.stateCountsForAll) { claimAll(link) }
-        #endif
-        link.receiving.stateRequest = nil
-        _ = repair.finish(request: request, link: link.number)
-        retry(partition, now)
-        requestGaps(partition, answeredBy: link, now)
-        finishComparison(link, now)
-        for other in network.downstreams { noteProgress(other, now) }
-    }
-
-    /// Schedules another request for a state that could not be joined. If it did not fit into memory, the pause is at
-    /// least five seconds, and limits such transfers to about 30 MB a second.
-    private func postpone(_ request: UInt64, _ link: PeerLink, _ now: Moment, lackingBytes: Int = 0) {
-        let pause = lackingBytes > 0 ? 5000 + Int64(repair.unmergedBytes >> 15) : settings.timing.gapMilliseconds
-        repair.postpone(
-            request: request, link: link.number, until: now.monotonic + pause, lackingBytes: lackingBytes)
-        link.receiving.stateRequest = nil
-    }
-
-    /// Whether a peer's copy can be the base of a filling partition. A complete copy has every write up to any node's
-    /// stable cut; a serving one only up to its floor, which must reach this node's cut.
-    private func isBase(_ phase: HoldingPhase, floor: Stamp) -> Bool {
-        phase.isComplete || phase == .serving && (floor >= stability.cut || faults.contains(.takesAnyBase))
-    }
-
-    /// The partitions for which a link's peer can give a base.
-    func bases(on link: PeerLink) -> PartitionSet {
-        guard let theirs = link.receiving.question.theirs else { return PartitionSet() }
-        let floors = link.receiving.question.floors
-        let serving = theirs.partitions(in: .serving).array.filter { isBase(.serving, floor: floors[$0, .serving]) }
-        return theirs.complete.union(PartitionSet(serving))
-    }
-
-    private func noteBase(_ partition: Int, phase: HoldingPhase, floor: Stamp) {
-        guard network.holdings.filling.contains(partition), isBase(phase, floor: floor) else { return }
-        if phase == .serving { probe("a substitute gives a base") }
-        network.holdings.based.insert(partition)
-        network.holdings.floors.raise(partition, to: max(floor, stability.cut))
-    }
-
     /// Requests the partition's state from the origin of each first held frame whose predecessor is missing.
     func requestGaps(_ partition: Int, answeredBy link: PeerLink?, _ now: Moment) {
         for head in held.heads(partition: partition)
@@ -248,7 +147,7 @@ extension Replicator {
 
     /// Ends the comparison once this node has all writes of the peer's version report. It then adopts the report's
     /// fences of third nodes, if the peer had confirmed every partition that this node holds.
-    private func finishComparison(_ link: PeerLink, _ now: Moment) {
+    func finishComparison(_ link: PeerLink, _ now: Moment) {
         guard link.receiving.comparison.isCatchingUp, !repair.isNeeded(link: link.number, ofOrigin: false),
             let known = link.receiving.comparison.finish(), link.receiving.comparison.coversHolding
         else { return }

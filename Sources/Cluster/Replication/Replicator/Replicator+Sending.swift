@@ -18,7 +18,9 @@ extension Replicator {
         // for other entries.
         let isCopy = recovery.isCopy && !faults.contains(.resumesFromCopy)
         if let resume, !isCopy, resume >= recovery.resumableFrom, resumeStream(link, from: resume, now) {
-            link.sending.acknowledged = resume
+            // The peer may resume after writes that it has yet to fetch.
+            let known = link.peer.flatMap { node.cluster.acknowledgements.position(.applied, node: $0.node) }
+            link.sending.acknowledged = min(resume, known ?? 0)
         } else {
             link.sending.cursor = node.backlog.end
             link.send(.jumped(position: link.sending.cursor))

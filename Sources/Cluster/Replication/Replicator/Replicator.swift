@@ -1,7 +1,7 @@
 /// The replication protocol: streams this node's frames to its peers, applies theirs, and repairs what is missing.
 ///
-/// The two directions are in `+Sending` and `+Receiving`, fences and cuts in `+Stability`, state transfer in `+Repair`,
-/// the first load in `+Loading`, the recovery of the node's own writes in `+Recovery`, and that of its votes in `+Votes`.
+/// The two directions are in `+Sending` and `+Receiving`, fences and cuts in `+Stability`, state transfer in `+Repair`
+/// and `+Joining`, the first load in `+Loading`, the recovery of the node's own writes in `+Recovery`, and that of its votes in `+Votes`.
 /// The types in the folder States define the phases and their transitions.
 import A2Backlog
 import A2Base
@@ -49,12 +49,11 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var outgoing = ByteBuffer()
     /// Nil on a node with one thread.
     let parallel: ParallelMerge<Locking>?
+    let longMerges: LongMerges<Locking>
     var staged = StagedFrames()
     var held: HeldFrames
-    /// The partitions whose frames are held because the partition was parked, or because a flush of it awaits a later
-    /// turn.
+    /// The partitions whose frames are held because the partition was busy, or because a long merge found no free slot.
     var postponed = PartitionSet()
-    var flushedBytesInTurn = 0
     var repair = RepairPlan()
     /// When a leaving node next asks its peers what they have.
     var nextCoverage = MonotonicTime.distantPast
@@ -62,9 +61,11 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var handOver: FinalDelivery?
 
     init(
-        _ network: PeerNetwork, executor: consuming Executor<Locking>, threads: MergeThreads?, recovered: RecoveredState
+        _ network: PeerNetwork, executor: consuming Executor<Locking>, workers: PeerWorkers, recovered: RecoveredState
     ) {
-        parallel = threads.map { ParallelMerge($0, framesPerLaneMin: network.settings.bounds.framesPerLaneMin) }
+        let framesPerLaneMin = network.settings.bounds.framesPerLaneMin
+        parallel = workers.lanes.count > 1 ? ParallelMerge(workers.lanes, framesPerLaneMin: framesPerLaneMin) : nil
+        longMerges = LongMerges(workers)
         self.network = network
         executor.context.pointee.streamReceipts = StreamReceipts()
         self.executor = executor
@@ -77,7 +78,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
                 describe: { [unowned self] in describeData(&$0) },
                 hasData: { [unowned self] in !self.executor.isUnused },
                 latestStamp: { [unowned self] replica in
-                    (0..<Slots.partitionCount).reduce(.zero) { max($0, self.executor.versions($1)[replica]) }
+                    longMerges.awaitMerges { $0 == replica }
+                    return (0..<Slots.partitionCount).reduce(.zero) { max($0, self.executor.versions($1)[replica]) }
                 }))
         resume(recovered)
     }
@@ -145,13 +147,14 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         checkClock(now)
         if now.monotonic >= pace.nextDue { beat(now) }
         settle()
-        flushedBytesInTurn = 0
+        longMerges.waitedMilliseconds = 0
         retryPostponed(now)
         if !staged.isEmpty { staged.discard(executor) { network.link($0) == nil || !mayStage(in: $1) } }
         askForStates(now)
         checkLoading(now)
         reviewVotingRight(now)
         advanceRecovery(now)
+        joinWaitingStates(now)
         leaveWhenAcknowledged(now)
         if exchange(&executor.hasMetWaiters, with: false) {
             acknowledger.waitersSeenAt = now.monotonic
@@ -164,7 +167,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     /// acknowledgement.
     var isSteady: Bool {
         held.isEmpty && repair.isEmpty && !adoptsCuts && handOver == nil && !recovery.isAsking
-            && network.formation.isMember
+            && network.formation.isMember && longMerges.isIdle
     }
 
     func nextTick(_ now: Moment) -> MonotonicTime {
@@ -174,7 +177,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
             guard link.sending.awaitsEntry || link.sending.owesPosition && isPositionWanted(link) else { continue }
             next = min(next, now.monotonic + 1)
         }
-        if !postponed.isEmpty { next = min(next, now.monotonic + 5) }
+        if !postponed.isEmpty || !longMerges.isIdle { next = min(next, now.monotonic + 5) }
         return min(next, acknowledger.throttle.nextDue(now))
     }
 
@@ -218,6 +221,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
             // The previous incarnation's lost frames will never arrive, and the frames held after them must not be
             // applied by accident. The new one is asked for its version vectors instead.
             held.removeAll(origin: peer.replica)
+            longMerges.awaitMerges { $0 == peer.replica }
             node.cluster.acknowledgements.forget(node: peer.node)
         case .peerDied:
             // The dead peer sends no more: other peers may have more of its writes.
@@ -265,7 +269,9 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         repair.removeAll(link: link.number)
         link.sending.fromLog?.end(link)
         link.receiving.stagedBase = nil
+        longMerges.waitingStates.removeAll { $0.link == link.number }
         guard let identity = link.peer else { return }
+        if !link.isUpstream { longMerges.awaitMerges { $0 == identity.replica } }
         if addsCounts {
             network.change(identity.replica) {
                 $0.framesSent &+= link.sending.framesSent

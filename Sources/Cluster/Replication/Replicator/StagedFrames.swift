@@ -11,20 +11,27 @@ struct StagedFrames {
 
     var isEmpty: Bool { frames.isEmpty }
 
-    /// Stages the records of a link's current frame that have arrived. Nil if the frame replaces no collection.
+    /// Stages the records of a link's current frame that have arrived, if it replaces a collection.
     mutating func stage(
         _ records: ByteView, stamp: Stamp, partition: Int, link: Int,
         _ executor: borrowing Executor<some PartitionLocking>
-    ) -> StagedFrame? {
-        let records = records.withoutDeletions
-        let known = frames.first { $0.link == link && $0.frame.stamp == stamp && $0.frame.partitionIndex == partition }
-        guard
-            let frame = known?.frame
-                ?? StagedFrame(records, stamp: stamp, partition: partition, of: executor.partitions)
-        else { return nil }
-        if known == nil { frames.append((link, frame)) }
+    ) {
+        guard let frame = take(records, stamp: stamp, partition: partition, link: link, executor) else { return }
+        frames.append((link, frame))
         executor.stage(frame, records: records)
-        return frame
+    }
+
+    /// Removes a link's current frame, or begins one if nothing has been staged. Nil if it replaces no collection. The
+    /// caller has to discard it.
+    mutating func take(
+        _ records: ByteView, stamp: Stamp, partition: Int, link: Int,
+        _ executor: borrowing Executor<some PartitionLocking>
+    ) -> StagedFrame? {
+        let index = frames.firstIndex {
+            $0.link == link && $0.frame.stamp == stamp && $0.frame.partitionIndex == partition
+        }
+        return index.map { frames.remove(at: $0).frame }
+            ?? StagedFrame(records.withoutDeletions, stamp: stamp, partition: partition, of: executor.partitions)
     }
 
     mutating func discard(

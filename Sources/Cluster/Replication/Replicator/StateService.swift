@@ -28,7 +28,7 @@ struct StateService {
         guard !link.sending.exports.isEmpty else { return false }
         let request = link.sending.exports[0].request
         let partition = link.sending.exports[0].partition
-        if network.node.parked.contains(partition) { return false }
+        if executor.isBusy(partition) { return false }
         let output = link.bulk.waiting
         if network.holdings.isAnnouncing, !link.sending.exports[0].hasHead {
             let phase = network.holdings.own[partition]

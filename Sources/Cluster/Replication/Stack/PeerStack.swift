@@ -32,13 +32,14 @@ public final class PeerStack<Locking: PartitionLocking> {
 
     public init(
         node: Node, locking: Locking, settings: ReplicationSettings, statistics: LoopStatistics, random: SeededRandom,
-        threads: MergeThreads? = nil, recovered: RecoveredState = RecoveredState()
+        workers: PeerWorkers = .none, recovered: RecoveredState = RecoveredState()
     ) {
         var random = random
         let executor = Executor(
             node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: random.next()))
-        network = PeerNetwork(node: node, settings: settings, random: random, recovered: recovered)
-        replicator = Replicator(network, executor: executor, threads: threads, recovered: recovered)
+        network = PeerNetwork(
+            node: node, settings: settings, random: random, lanes: workers.lanes, recovered: recovered)
+        replicator = Replicator(network, executor: executor, workers: workers, recovered: recovered)
         quotas = QuotaExchange(replicator, meters: recovered.meters)
         moves = Moves(replicator, quotas: quotas, recovered: recovered)
         antiEntropy = AntiEntropy(replicator)
@@ -102,6 +103,7 @@ public final class PeerStack<Locking: PartitionLocking> {
             if network.fillLinks(now) { return now.monotonic }
             return max(min(schedule.due, network.nextStream(now)), now.monotonic)
         }
+        replicator.finishLongMerges(now)
         network.hasNews = false
         replicator.advanceFormation(now)
         network.dialDueTargets(now)

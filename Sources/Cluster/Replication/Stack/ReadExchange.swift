@@ -94,7 +94,8 @@ final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
         var chooser = EvictionChooser()
         guard !node.memory.evictionPolicy.countsFrequency,
             let coldness = chooser.choose(
-                on: node, locking: replicator.executor.locking, skipping: node.parked.partitions, context)?.coldness
+                on: node, locking: replicator.executor.locking, skipping: replicator.executor.busyPartitions, context)?
+                .coldness
         else {
             return Self.roundSecondsMax
         }

@@ -108,6 +108,12 @@ public enum RecordCodec {
         return FrameDeletions(takingFrom: &records).hasFlush || records.raw.first == Flags.database.rawValue
     }
 
+    /// Whether a frame declares no deletion, and its first record writes a value. It then clears no collection.
+    @inline(__always)
+    public static func beginsWithWrite(_ content: ByteView) -> Bool {
+        !content.isEmpty && !Flags(rawValue: content[0]).isDisjoint(with: [.base, .increment, .patches])
+    }
+
     /// The key of a frame's first record, even if the rest of that cannot be decoded.
     public static func firstKey(of content: ByteView) -> DatabaseKey? {
         let records = content.withoutDeletions

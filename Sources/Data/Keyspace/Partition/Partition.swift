@@ -171,9 +171,11 @@ public struct Partition: ~Copyable {
         }
     }
 
-    /// The change in `usedBytes` since the last call, to be added to the node's total.
-    public mutating func takeUnreportedBytes() -> Int {
+    /// The change in `usedBytes` since it was last taken, to be added to the node's total. A change of less than
+    /// `bytesMin` is left for later.
+    public mutating func takeUnreportedBytes(bytesMin: Int = 0) -> Int {
         let change = usedBytes - reportedBytes
+        guard abs(change) >= bytesMin else { return 0 }
         reportedBytes += change
         return change
     }

@@ -19,26 +19,30 @@ public enum MergeOutcome: Equatable, Sendable {
     /// lost.
     case fork
     case malformed
+    /// The frame could be applied, but the caller has asked to leave a long merge to another thread.
+    case takesLong
 }
 
 extension Partition {
-    /// Merges a frame whose dependencies are given as a difference from those of its predecessor.
+    /// Merges a frame whose dependencies are given as a difference from those of its predecessor. A merge that may have
+    /// to read more than `workBytesMax` is declined.
     @inline(__always)
     public mutating func receive(
         stamp: Stamp, prev: Stamp, cut: Stamp, dependencies: borrowing FewStamps, hasAllDependencies: Bool,
-        records: ByteView, waitsForCut: Bool = true, _ context: inout ExecutionContext
+        records: ByteView, waitsForCut: Bool = true, workBytesMax: Int = .max, _ context: inout ExecutionContext
     ) -> MergeOutcome {
         if let refusal = causal.refusal(of: stamp, after: prev) { return refusal }
         guard let index = causal.dependencyChain.last(of: stamp.replica) else {
             guard hasAllDependencies else { return .gap(after: prev) }
             let frame = FrameContext(
                 stamp: stamp, dependencies: VersionVector(dependencies.array), prev: prev, cut: cut)
-            return merge(frame, records: records, waitsForCut: waitsForCut, &context)
+            return merge(frame, records: records, waitsForCut: waitsForCut, workBytesMax: workBytesMax, &context)
         }
         // A frame that is held back must leave no trace.
         if waitsForCut, !causal.holdsEverything(upTo: cut, dependencies, isAll: hasAllDependencies, at: index) {
             return .waitsForCut
         }
+        if takesLong(records, workBytesMax: workBytesMax) { return .takesLong }
         let whole = causal.dependencyChain.whole(dependencies, isAll: hasAllDependencies, at: index)
         let frame = FrameContext(stamp: stamp, dependencies: whole, prev: prev, cut: cut)
         return withMerger(of: frame, records, &context) { $0.merge($1) }
@@ -46,16 +50,43 @@ extension Partition {
 
     /// Merges a frame with its complete dependency vector.
     public mutating func merge(
-        _ frame: FrameContext, records: ByteView, waitsForCut: Bool = true, _ context: inout ExecutionContext
+        _ frame: FrameContext, records: ByteView, waitsForCut: Bool = true, workBytesMax: Int = .max,
+        _ context: inout ExecutionContext
     ) -> MergeOutcome {
         if let refusal = causal.refusal(of: frame.stamp, after: frame.prev) { return refusal }
         if waitsForCut, !faults.contains(.ignoresCut), !causal.holdsEverything(upTo: frame.cut, of: frame.dependencies)
         {
             return .waitsForCut
         }
+        if takesLong(records, workBytesMax: workBytesMax) { return .takesLong }
         let outcome = withMerger(of: frame, records, &context) { $0.merge($1) }
         if outcome == .applied { causal.dependencyChain.remember(frame.dependencies, of: frame.origin) }
         return outcome
+    }
+
+    /// Whether the frame is large, or clears much: the size of a clear says nothing about its work.
+    @inline(__always)
+    private mutating func takesLong(_ records: ByteView, workBytesMax: Int) -> Bool {
+        if records.count > workBytesMax {
+            // One value is only copied, which is many times faster than merging cells.
+            var reader = ByteReader(records)
+            return PlainRecord(&reader) == nil || !reader.isAtEnd || records.count / 64 > workBytesMax
+        }
+        return !RecordCodec.beginsWithWrite(records) && clearsMuch(records, workBytesMax: workBytesMax)
+    }
+
+    /// The clears of databases and collections precede a frame's other records.
+    @inline(never)
+    private mutating func clearsMuch(_ records: ByteView, workBytesMax: Int) -> Bool {
+        guard arena.liveBytes + ownedBytes + coldBytes > workBytesMax else { return false }
+        if RecordCodec.beginsWithFlush(records) { return true }
+        var reader = ByteReader(records.withoutDeletions)
+        while let place = PlainRecord(&reader)?.place, place.part == .whole, place.database < databaseCount {
+            guard let owner = owner(of: place), !owner.isClosed, owner.collection.pointee.clearIndex == nil
+            else { continue }
+            if owner.collection.pointee.storage.count > workBytesMax / 8 { return true }
+        }
+        return false
     }
 
     /// Calls `body` with a `FrameMerger` for the frame, and with those of its records that the quarantine does not

@@ -47,7 +47,7 @@ extension Executor {
             if isOneCommand { held.forEach { if partitions[$0].pointee.hasWaiters { context.pointee.drafts = true } } }
             if parksPartitions { held.forEach { node.parked.insert(partitions[$0]) } }
             if context.pointee.drafts { rehearse(session, reply, body) } else { body(&self) }
-            if parksPartitions { node.parked.removeAll() }
+            if parksPartitions { node.parked.remove(held) }
             guard var interruption = interruption.take() else { break }
             if !context.pointee.drafts, case .failed(let error) = interruption {
                 reply.pointee.truncate(to: mark)
@@ -109,14 +109,37 @@ extension Executor {
         longScripts == .handOver && StorePlan.elements(of: call) > Self.copiedElementsMax
     }
 
-    // MARK: partitions held by a long script
+    // MARK: partitions held by a long script or a long merge
 
+    /// Also fails for a partition that this executor keeps out of.
     @inline(__always)
     public func acquireUnlessParked(_ partition: Int) -> Bool {
+        !reserved.contains(partition) && acquireToRead(partition)
+    }
+
+    /// Locks a partition unless it is parked. The caller may do no more than a client could between two slices of a merge.
+    @inline(__always)
+    func acquireToRead(_ partition: Int) -> Bool {
         locking.acquire(partition) { node.parked.contains(partition) }
     }
 
-    /// Like `slice`, but returns nil for a parked partition.
+    /// Runs `merge` with the partition parked, if this executor parks partitions. The partition must be locked.
+    @inline(__always)
+    func parking<Result>(_ partition: Int, _ merge: () -> Result) -> Result {
+        guard parksPartitions else { return merge() }
+        node.parked.insert(partitions[partition])
+        probe("a long merge has parked its partition")
+        let result = merge()
+        node.parked.remove(PartitionSet(partition))
+        return result
+    }
+
+    /// The partitions that are parked, or that this executor keeps out of.
+    public var busyPartitions: PartitionSet { reserved.union(node.parked.partitions) }
+
+    public func isBusy(_ partition: Int) -> Bool { reserved.contains(partition) || node.parked.contains(partition) }
+
+    /// Like `slice`, but returns nil for a busy partition.
     public func sliceUnlessParked<Result>(of partition: Int, _ body: () -> Result) -> Result? {
         guard acquireUnlessParked(partition) else { return nil }
         defer { locking.handOver(partition) }
@@ -126,7 +149,7 @@ extension Executor {
     /// Returns `locked()` with the partition locked, or `parked` of its summary if the partition is parked.
     @inline(__always)
     func read<Fact>(_ partition: Int, parked: (ParkedPartitions.Summary) -> Fact, locked: () -> Fact) -> Fact {
-        while !acquireUnlessParked(partition) {
+        while !acquireToRead(partition) {
             if let summary = node.parked[partition] { return parked(summary) }
         }
         // A `defer` is not specialized here, and would look up type metadata in each call.

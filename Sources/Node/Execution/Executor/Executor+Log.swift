@@ -53,7 +53,7 @@ extension Executor {
 }
 
 extension LargeBody {
-    convenience init(copying view: ByteView) {
+    public convenience init(copying view: ByteView) {
         var bytes = ByteBuffer(capacity: view.count)
         bytes.append(view)
         self.init(bytes)

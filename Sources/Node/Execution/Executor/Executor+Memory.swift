@@ -15,7 +15,7 @@ extension Executor {
     @inline(__always)
     mutating func reportMemory(of index: Int) {
         let partition = partitions[index]
-        node.memory.report(partition)
+        node.memory.reportIfSignificant(partition)
         if !partition.pointee.indexes.isEmpty, partition.pointee.indexes.rest == nil { unindexed.insert(index) }
     }
 
@@ -117,7 +117,7 @@ extension Executor {
     @inline(never)
     public mutating func evictForPeers() {
         guard node.memory.evictionPolicy != .noEviction, takesWrites, !node.memory.canSpill else { return }
-        let former = exchange(&reserved, with: reserved.union(node.parked.partitions))
+        let former = exchange(&reserved, with: busyPartitions)
         defer { reserved = former }
         // While a member is away, some deletions free nothing.
         var futileCount = 0
@@ -154,6 +154,7 @@ extension Executor {
         guard partitions[index].pointee.phase.takesClients else { return (0, 0) }
         let buckets = partitions[index].pointee.removal.search(
             &partitions[index].pointee, for: selection, bucketsMax: ExpiredSearch.bucketsPerPartition, &context.pointee)
+        defer { node.memory.report(partitions[index]) }
         return (buckets, removeSelected(index))
     }
 
@@ -169,6 +170,7 @@ extension Executor {
         publishCounts()
         commitOne(best.partition)
         if unindexed.contains(best.partition) { indexWrittenKeys(in: best.partition) }
+        node.memory.report(partitions[best.partition])
         return before - partitions[best.partition].pointee.usedBytes
     }
 }

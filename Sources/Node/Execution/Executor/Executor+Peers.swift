@@ -18,7 +18,7 @@ extension Executor {
     /// `raiseFence` for all partitions. Returns false if one is parked, because its script may have an earlier stamp.
     public mutating func raiseFences(tick: UInt64) -> Bool {
         for partition in 0..<Slots.partitionCount {
-            guard acquireUnlessParked(partition) else { return false }
+            guard acquireToRead(partition) else { return false }
             partitions[partition].pointee.causal.raiseFence(tick: tick)
             if partitions[partition].pointee.hasWaiters { hasMetWaiters = true }
             locking.release(partition)
@@ -61,14 +61,14 @@ extension Executor {
     public mutating func receive(_ header: FrameHeader, records: ByteView, bytes: ByteView) -> MergeOutcome {
         node.backlog.log?.reserve(header.stamp)
         locking.acquire(header.partition)
-        return mergeAndRelease(header, records: records, bytes: bytes)
+        return mergeAndRelease(header, records: records, bytes: bytes, workBytesMax: .max)
     }
 
     /// Like `receive`, but returns nil without applying the frame if the partition is parked, or has blocked clients
-    /// and `avoidsWaiters` is set.
+    /// and `avoidsWaiters` is set. A merge that may read more than `workBytesMax` is left to `receiveLong`.
     @inline(__always)
     public mutating func receiveUnlessParked(
-        _ header: FrameHeader, records: ByteView, bytes: ByteView, avoidsWaiters: Bool = false
+        _ header: FrameHeader, records: ByteView, bytes: ByteView, workBytesMax: Int, avoidsWaiters: Bool = false
     ) -> MergeOutcome? {
         node.backlog.log?.reserve(header.stamp)
         guard acquireUnlessParked(header.partition) else { return nil }
@@ -76,39 +76,54 @@ extension Executor {
             locking.release(header.partition)
             return nil
         }
-        return mergeAndRelease(header, records: records, bytes: bytes)
+        return mergeAndRelease(header, records: records, bytes: bytes, workBytesMax: workBytesMax)
     }
 
-    /// Applies a peer's frame whose cells `stage` has prepared. Returns nil, without applying it, if the partition is
-    /// parked.
-    public mutating func receive(
-        _ header: FrameHeader, records: ByteView, bytes: ByteView, staged: StagedFrame
-    ) -> MergeOutcome? {
-        node.backlog.log?.reserve(header.stamp)
-        let copy = node.backlog.log == nil ? nil : LargeBody(copying: bytes)
-        guard acquireUnlessParked(header.partition) else { return nil }
+    /// Applies a frame that takes long, while the loops and the peer thread keep out of its partition. With `staged`, it
+    /// first stages the remaining cells, and discards them at the end.
+    public mutating func receiveLong(_ frame: LargeBody, staged: StagedFrame?) -> MergeOutcome {
+        defer { if let staged { slice(of: staged.partitionIndex, staged.discard) } }
+        guard let (header, records, _) = try? FrameCodec.decode(frame.view) else { return .malformed }
+        let fetch = node.memory.hasTier ? fetchColdValues(forFrames: frame.view) : nil
+        defer { withExtendedLifetime((frame, fetch)) {} }
+        if let staged { stage(staged, records: records) }
+        let endReservation = node.process.reserveForMerge(header.partition)
+        defer { endReservation() }
         context.pointee.stagedFrame = staged
         defer { context.pointee.stagedFrame = nil }
-        return mergeAndRelease(header, records: records, bytes: bytes, copy: copy)
+        locking.acquire(header.partition)
+        let outcome = parking(header.partition) { merge(header, records: records, workBytesMax: .max) }
+        return release(header, after: outcome, bytes: frame.view, copy: frame)
     }
 
     /// Stages those of a frame's records that have arrived, in slices.
     public func stage(_ frame: StagedFrame, records: ByteView) {
-        func step() -> Bool { frame.stage(records, cellsMax: Self.sliceCellsMax, context) }
+        func step() -> Bool { frame.stage(records.withoutDeletions, cellsMax: Self.sliceCellsMax, context) }
         while sliceUnlessParked(of: frame.partitionIndex, step) == true {}
     }
 
     private mutating func mergeAndRelease(
-        _ header: FrameHeader, records: ByteView, bytes: ByteView, copy: LargeBody? = nil
+        _ header: FrameHeader, records: ByteView, bytes: ByteView, workBytesMax: Int
     ) -> MergeOutcome {
-        let outcome = partitions[header.partition].pointee.receive(
+        release(header, after: merge(header, records: records, workBytesMax: workBytesMax), bytes: bytes)
+    }
+
+    @inline(__always)
+    private func merge(_ header: FrameHeader, records: ByteView, workBytesMax: Int) -> MergeOutcome {
+        partitions[header.partition].pointee.receive(
             stamp: header.stamp, prev: header.prev, cut: header.cut, dependencies: header.dependencies,
-            hasAllDependencies: header.hasAllDependencies, records: records,
+            hasAllDependencies: header.hasAllDependencies, records: records, workBytesMax: workBytesMax,
             &context.pointee)
+    }
+
+    /// Logs a merged frame, does what follows from it, and unlocks its partition.
+    private mutating func release(
+        _ header: FrameHeader, after outcome: MergeOutcome, bytes: ByteView, copy: LargeBody? = nil
+    ) -> MergeOutcome {
         if outcome == .applied, node.backlog.log != nil { enter(.foreign, .empty, bytes, owned: copy) }
         // This comes before the listeners, so that no blocked client and no Redis replica gets an overruled value.
         removeOverruledValues(header.partition)
-        if node.memory.limitBytes > 0 { node.memory.report(partitions[header.partition]) }
+        if node.memory.limitBytes > 0 { node.memory.reportIfSignificant(partitions[header.partition]) }
         notifyListeners()
         if partitions[header.partition].pointee.hasWaiters {
             hasMetWaiters = true

@@ -81,7 +81,7 @@ extension Executor {
     }
 
     /// Writes the next piece of a partition's state, in slices short enough not to stall clients. Returns whether it
-    /// was the last.
+    /// was the last. The piece ends early if the partition gets parked.
     public func export(
         _ export: inout StateExport, _ partition: Int, includesHead: Bool, bytesMax: Int,
         into output: UnsafeMutablePointer<ByteBuffer>
@@ -90,7 +90,11 @@ extension Executor {
         var isDone = false
         var needsHead = includesHead
         while !isDone, output.pointee.count - start < bytesMax {
-            locking.acquire(partition)
+            if output.pointee.count == start {
+                locking.acquire(partition)
+            } else if !acquireToRead(partition) {
+                break
+            }
             if needsHead { export.writeHead(partitions[partition], into: &output.pointee) }
             needsHead = false
             isDone = export.writeSlice(
@@ -111,7 +115,15 @@ extension Executor {
     /// Prepares to load a state piece by piece; call before its first piece. Nil unless the state will be the base of
     /// an empty partition.
     public func stageBase(_ partition: Int) -> StagedBase? {
-        slice(of: partition) { StagedBase(for: partitions[partition], context.pointee) }
+        sliceUnlessParked(of: partition) { StagedBase(for: partitions[partition], context.pointee) } ?? nil
+    }
+
+    /// Whether a join, which reads the whole state and examines every local cell, may read more than `workBytesMax`.
+    public func joinTakesLong(_ partition: Int, stateBytes: Int, workBytesMax: Int) -> Bool {
+        sliceUnlessParked(of: partition) {
+            stateBytes + partitions[partition].pointee.usedBytes + partitions[partition].pointee.coldBytes
+                > workBytesMax
+        } ?? true
     }
 
     /// Thrown when a join is refused the working memory that it needs.
@@ -164,8 +176,8 @@ extension Executor {
             fetches.append(node.memory.tier?.fetch(walk.coldStrings))
             takesLong = slice(of: partition) { walk.cellsLeft } > Self.briefJoinCellsMax
         }
-        if takesLong { node.process.reserveForJoin(partition) }
-        defer { if takesLong { node.process.reserveForJoin(nil) } }
+        let endReservation = takesLong ? node.process.reserveForMerge(partition) : nil
+        defer { endReservation?() }
         return Self.reserving(node.backlog.log, upTo: limit) { limit in
             joinReserved(
                 partition: partition, walk: walk, staged: staged, body: body, limit: limit,
@@ -199,9 +211,10 @@ extension Executor {
         locking.acquire(partition)
         defer { locking.release(partition) }
         defer { notifyListeners() }
-        let outcome =
+        let outcome = parking(partition) {
             walk?.finish(limit: limit, context) ?? staged?.install(in: partitions[partition], limit: limit, context)
-            ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)
+                ?? partitions[partition].pointee.joinState(state, limit: limit, &context.pointee)
+        }
         if case .joined = outcome {
             partitions[partition].pointee.claims.noteStateTransfer()
             // A node that holds a partition again must continue after its own earlier writes, which the state contains.

@@ -12,7 +12,7 @@ extension Executor {
     public mutating func spill(downTo level: Spiller.Level, waitsForDisk: Bool = false) -> Spiller.Outcome {
         var spiller = exchange(&self.spiller, with: Spiller())
         func lend(_ index: Int, to body: (UnsafeMutablePointer<Partition>) -> Void) {
-            guard !reserved.contains(index), acquireUnlessParked(index) else { return }
+            guard acquireUnlessParked(index) else { return }
             body(node.partitions[index])
             // While loading, return the memory at once: upkeep gets a quarter of a loop's time, too little to keep up
             // with a join.

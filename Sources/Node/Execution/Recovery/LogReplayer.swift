@@ -231,6 +231,7 @@ public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
             assert(partition.pointee.versions[header.origin] >= header.stamp, "a replayed frame would be applied again")
             framesReplayed += 1
         case .duplicate, .waitsForCut: break
+        case .takesLong: preconditionFailure("a replay declines no merge")
         case .malformed:
             throw .undecodable(
                 .write(partition: header.partition, stamp: header.stamp), key: RecordCodec.firstKey(of: records))

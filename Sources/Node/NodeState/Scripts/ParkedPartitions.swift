@@ -1,8 +1,8 @@
-/// The partitions that a long script has locked, with summaries that other threads can read without waiting for the
-/// lock.
+/// The partitions that a long script or a long merge has locked, with summaries that other threads can read without
+/// waiting for the lock.
 ///
-/// The script thread parks a partition after locking it, and unparks it before it commits. In between, its writes are
-/// only in a draft, so a summary is exact for as long as it can be read.
+/// A thread parks a partition after locking it, and unparks it before it logs anything. Until then nobody can see its
+/// changes, so a summary is exact for as long as it can be read.
 import A2Base
 import A2Keyspace
 import Synchronization
@@ -33,12 +33,16 @@ public final class ParkedPartitions: Sendable {
             databases: (0..<partition.pointee.databaseCount).map {
                 (partition.pointee.count(database: $0), partition.pointee.volatileCount(database: $0))
             }, spanBytes: partition.pointee.spanBytes)
-        summaries.withLock { $0[index] = summary }
-        isInUse.store(true, ordering: .releasing)
+        summaries.withLock {
+            $0[index] = summary
+            isInUse.store(true, ordering: .releasing)
+        }
     }
 
-    public func removeAll() {
-        isInUse.store(false, ordering: .releasing)
-        summaries.withLock { $0 = [:] }
+    public func remove(_ partitions: PartitionSet) {
+        summaries.withLock { summaries in
+            partitions.forEach { summaries[$0] = nil }
+            isInUse.store(!summaries.isEmpty, ordering: .releasing)
+        }
     }
 }

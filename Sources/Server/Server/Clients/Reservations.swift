@@ -1,4 +1,4 @@
-/// Partitions that another thread locks for a long time: for a script, a large copy, or a peer's state.
+/// Partitions that another thread locks for a long time: for a script, a large copy, or a long merge.
 ///
 /// That thread notifies the loops before it locks them. A loop then suspends the commands that need these partitions
 /// and serves all others, instead of blocking on a lock with all its clients.
@@ -12,17 +12,18 @@ import Synchronization
 /// The reservations known to one loop, which owns this value.
 struct Reservations {
     enum Holder: Sendable {
-        case scriptThread, peerThread
+        case scriptThread
+        case merge(partition: Int)
     }
 
     private var ofScripts: PartitionSet?
-    private var ofPeers: PartitionSet?
+    private var ofMerges = PartitionSet()
     /// When the script thread started its current command; nil while it runs none.
     private var scriptSince: MonotonicTime?
     private var copiedKeys: Set<[UInt8]> = []
 
-    var isEmpty: Bool { scriptSince == nil && ofPeers == nil }
-    var partitions: PartitionSet { (ofScripts ?? PartitionSet()).union(ofPeers ?? PartitionSet()) }
+    var isEmpty: Bool { scriptSince == nil && ofMerges.isEmpty }
+    var partitions: PartitionSet { (ofScripts ?? PartitionSet()).union(ofMerges) }
 
     func describe(in loop: inout LoopConditions, overdueSince: MonotonicTime) {
         if isEmpty { return }
@@ -34,8 +35,8 @@ struct Reservations {
     /// Records the holder's reservation. `partitions` is nil when the holder has released them.
     mutating func note(_ partitions: PartitionSet?, by holder: Holder, on node: Node, now: MonotonicTime) {
         copiedKeys = node.scripts.copiedKeys.withLock { $0 }
-        guard holder == .scriptThread else {
-            ofPeers = partitions
+        if case .merge(let partition) = holder {
+            if partitions == nil { ofMerges.remove(partition) } else { ofMerges.insert(partition) }
             return
         }
         ofScripts = partitions

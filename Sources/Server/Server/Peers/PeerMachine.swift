@@ -53,6 +53,8 @@ protocol PeerMachine: ~Copyable {
     var isBatching: Bool { get }
     /// Whether input can wait until the deadline that the last `turn` returned, so that it need not wake the thread.
     var defersInput: Bool { get }
+    /// The threads that may share the work of the sockets while the machine does not use them.
+    var lanes: Lanes { get }
     /// The number of log entries that the machine has written so far.
     var logEntriesWritten: UInt64 { get }
     /// Whether the node is sure to have all its own writes.
@@ -86,6 +88,7 @@ extension PeerMachine where Self: ~Copyable {
     func hasHandedOver(_ now: Moment) -> Bool { true }
     func encrypted(link: Int, binding: [UInt8]) {}
     func take(_ notice: DirectLinkNotice, _ now: Moment) {}
+    var lanes: Lanes { .one }
     var isBatching: Bool { false }
     var defersInput: Bool { false }
     var logEntriesWritten: UInt64 { 0 }

@@ -51,6 +51,10 @@ final class PeerSocket {
     var isPostponed = false
     /// The socket is not read for now, because its output is too large or this node's log is behind.
     var isPaused = false
+    /// The last read has brought so much that more may be waiting at the sender.
+    var isBulky = false
+    /// Bytes have been read that the machine has not been given yet.
+    var hasUndeliveredInput = false
     /// Why the input has ended, once it has.
     var endReason: String?
     var input = ByteBuffer(capacity: PeerSocket.inputBytesKept)

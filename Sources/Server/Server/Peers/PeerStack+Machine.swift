@@ -34,6 +34,7 @@ extension PeerStack: PeerMachine where Locking == PartitionLocks {
     func isProved(link: Int) -> Bool { network.isProved(link: link) }
     func deliveryDelayMilliseconds(link: Int) -> Int { network.deliveryDelayMilliseconds(link: link) }
     func take(_ notice: DirectLinkNotice, _ now: Moment) { network.take(notice, now) }
+    var lanes: Lanes { network.lanes }
     var isBatching: Bool { network.isBatching }
     func takeActions() -> [PeerAction] { network.takeActions() }
 }
@@ -49,15 +50,18 @@ extension PeerStack where Locking == PartitionLocks {
         replication.clientPort = UInt16(clamping: shared.node.process.readings().port)
         if !listeners.isEmpty { replication.entrance = shared.node.entrance(at: replication.advertise.host) }
         if let incarnation { replication.incarnation = incarnation }
-        // One message of frames has no work for more than 16 threads.
-        let laneCount = min(shared.mailboxes.count, 16)
+        let loopCount = shared.mailboxes.count
+        let merges = WorkerPool(name: "a2-merge", observer: shared.peers.wakeUp)
+        let workers = PeerWorkers(
+            lanes: Lanes(count: loopCount, runner: WorkerPool(name: "a2-lane").run), slotCount: max(loopCount, 2),
+            start: merges.start, wait: merges.wait)
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
         shared.node.statistics.add(statistics)
         self.init(
             node: shared.node, locking: shared.locks, settings: replication,
             statistics: statistics,
             random: SeededRandom(seed: Entropy.seed),
-            threads: laneCount > 1 ? MergeThreads(count: laneCount, run: WorkerPool(name: "a2-merge").run) : nil,
+            workers: workers,
             recovered: recovered)
     }
 }

@@ -11,6 +11,9 @@ import Synchronization
 extension PeerThread where Machine: ~Copyable {
     /// A link that has moved this much at once may have more to move.
     private static var bulkBytesMin: Int { 64 * 1024 }
+    /// Sockets are read and written side by side once they move this much at once. Then copying and TLS outweigh the
+    /// wake-up of a thread.
+    private static var sharedBytesMin: Int { workLimit(128 * 1024, small: 512) }
     private static var outputBytesKept: Int { 256 * 1024 }
     private static var closeMillisecondsMax: Int64 { 1000 }
 
@@ -18,10 +21,41 @@ extension PeerThread where Machine: ~Copyable {
 
     func receiveAll() {
         hasReceivedBulk = false
+        readInLanes()
         for socket in orderedSockets where !socket.isPostponed {
             if socket.isUnauthenticated, socket.wantsReading { postpone(socket) } else { read(socket) }
         }
         if !strangers.isEmpty { serveStrangers() }
+    }
+
+    private func readInLanes() {
+        guard shared.mailboxes.count > 1, orderedSockets.count(where: \.isBulky) > 1 else { return }
+        let sockets = orderedSockets.filter { socket in
+            guard socket.isBulky, socket.isOpen, !socket.isUnauthenticated else { return false }
+            updatePause(socket)
+            return socket.wantsReading && !hasWaitingInput(socket)
+        }
+        let delays = sockets.map { machine.deliveryDelayMilliseconds(link: $0.link) }
+        let time = now.monotonic
+        withUnsafeTemporaryAllocation(of: Int.self, capacity: sockets.count) { counts in
+            machine.lanes.forEach(sockets.count) { index, _ in
+                counts[index] = sockets[index].receive(delayMilliseconds: delays[index], now: time)
+            }
+            for (socket, count) in zip(sockets, counts) { noteReceived(count, on: socket) }
+        }
+    }
+
+    private func noteReceived(_ count: Int, on socket: PeerSocket) {
+        guard count > 0 else { return }
+        control.inputBytes.add(UInt64(count), ordering: .relaxed)
+        if count >= Self.bulkBytesMin { hasReceivedBulk = true }
+        socket.isBulky = count >= Self.sharedBytesMin
+        socket.hasUndeliveredInput = true
+    }
+
+    /// Whether the socket has been read, and the machine has yet to handle some of its messages.
+    func hasWaitingInput(_ socket: PeerSocket) -> Bool {
+        socket.hasUndeliveredInput || machine.hasWaitingInput(link: socket.link)
     }
 
     private func postpone(_ socket: PeerSocket) {
@@ -53,15 +87,14 @@ extension PeerThread where Machine: ~Copyable {
             shakeHands(socket)
             socket.mayHaveInput = socket.handshake == nil
         }
-        if machine.hasWaitingInput(link: socket.link) {
-            if !socket.isPaused { deliver(socket) }
-            return
+        if hasWaitingInput(socket) {
+            if socket.isPaused { return }
+            deliver(socket)
+        } else {
+            let delay = machine.deliveryDelayMilliseconds(link: socket.link)
+            noteReceived(socket.receive(delayMilliseconds: delay, now: now.monotonic), on: socket)
+            if socket.hasUndeliveredInput { deliver(socket) }
         }
-        let delay = machine.deliveryDelayMilliseconds(link: socket.link)
-        let count = socket.receive(delayMilliseconds: delay, now: now.monotonic)
-        control.inputBytes.add(UInt64(count), ordering: .relaxed)
-        if count >= Self.bulkBytesMin { hasReceivedBulk = true }
-        if count > 0 { deliver(socket) }
         guard let reason = socket.endReason, !machine.hasWaitingInput(link: socket.link) else { return }
         if socket.delayed.isEmpty, socket.isOpen { finish(socket, reason) }
     }
@@ -69,6 +102,7 @@ extension PeerThread where Machine: ~Copyable {
     private func deliver(_ socket: PeerSocket) {
         // A time from before the input was read would make the peer's clock look ahead.
         now = .now
+        socket.hasUndeliveredInput = false
         machine.receive(link: socket.link, &socket.input, now)
         if socket.isUnauthenticated, machine.isProved(link: socket.link) {
             socket.isUnauthenticated = false
@@ -100,6 +134,7 @@ extension PeerThread where Machine: ~Copyable {
     // MARK: Sending
 
     func flushAll() {
+        sendInLanes()
         for socket in orderedSockets where socket.isLink {
             flush(socket)
             if case .closing(_, let reason) = socket.state,
@@ -125,11 +160,34 @@ extension PeerThread where Machine: ~Copyable {
         }
     }
 
+    /// Nil unless the socket has output and may have room for it.
+    private func sendableOutput(of socket: PeerSocket) -> UnsafeMutablePointer<ByteBuffer>? {
+        guard socket.isLink, socket.hasRoom, socket.handshake != .underWay else { return nil }
+        return machine.output(link: socket.link).flatMap { $0.pointee.isEmpty ? nil : $0 }
+    }
+
+    private func sendInLanes() {
+        guard shared.mailboxes.count > 1 else { return }
+        var bulky: [(socket: PeerSocket, output: UnsafeMutablePointer<ByteBuffer>)] = []
+        for socket in orderedSockets {
+            guard let output = sendableOutput(of: socket), output.pointee.count >= Self.sharedBytesMin else { continue }
+            bulky.append((socket, output))
+        }
+        guard bulky.count > 1 else { return }
+        withUnsafeTemporaryAllocation(of: Int.self, capacity: bulky.count) { counts in
+            machine.lanes.forEach(bulky.count) { index, _ in
+                counts[index] = bulky[index].socket.send(&bulky[index].output.pointee)
+            }
+            for (link, count) in zip(bulky, counts) { noteSent(count, of: link.output, on: link.socket) }
+        }
+    }
+
     private func flush(_ socket: PeerSocket) {
-        guard socket.hasRoom, socket.handshake != .underWay, let output = machine.output(link: socket.link),
-            !output.pointee.isEmpty
-        else { return }
-        let total = socket.send(&output.pointee)
+        guard let output = sendableOutput(of: socket) else { return }
+        noteSent(socket.send(&output.pointee), of: output, on: socket)
+    }
+
+    private func noteSent(_ total: Int, of output: UnsafeMutablePointer<ByteBuffer>, on socket: PeerSocket) {
         if socket.endReason != nil, !socket.hasRoom {
             needsTurn = true
             if case .closing(_, let reason) = socket.state {

@@ -124,7 +124,7 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     }
 
     private func sleep(until wantedAt: MonotonicTime, backlogSeen: UInt64) {
-        if hasWaitingInput { return takeEvents(count: poller.wait(timeoutMilliseconds: 0)) }
+        if mayDeliver { return takeEvents(count: poller.wait(timeoutMilliseconds: 0)) }
         if defersInput {
             probe("the messages of far peers wait for the next batch")
             let timeout = min(wantedAt - SystemClock.monotonicTime, Self.deferredMillisecondsMax)
@@ -152,8 +152,8 @@ final class PeerThread<Machine: PeerMachine & ~Copyable> {
     }
 
     /// Whether a delivery has left messages that may be handled now. No socket signals those, because they have been read.
-    private var hasWaitingInput: Bool {
-        orderedSockets.contains { $0.isOpen && !$0.isPaused && machine.hasWaitingInput(link: $0.link) }
+    private var mayDeliver: Bool {
+        orderedSockets.contains { $0.isOpen && !$0.isPaused && hasWaitingInput($0) }
     }
 
     /// Whether the thread may sleep without watching its sockets, so that only the mailbox wakes it. Not during a bulk

@@ -55,12 +55,13 @@ extension ProcessInterface {
             return sum
         }
         keyspaceStatuses = { box.shared?.voting.statuses ?? [] }
-        reserveForJoin = { partition in
-            guard let shared = box.shared else { return }
-            // The wait can be short: if a loop has not acknowledged in time, the partition's lock still keeps it out.
-            shared.joins.reserve(
-                partition.map { PartitionSet($0) }, at: shared.mailboxes,
-                patienceMilliseconds: partition == nil ? 0 : 20)
+        reserveForMerge = { partition in
+            // The wait can be short, and even fail: the partition's lock still keeps out a loop that has not been told.
+            guard let shared = box.shared, let reserver = try? PartitionReserver(.merge(partition: partition)) else {
+                return {}
+            }
+            reserver.reserve(PartitionSet(partition), at: shared.mailboxes, patienceMilliseconds: 20)
+            return { reserver.reserve(nil, at: shared.mailboxes, patienceMilliseconds: 0) }
         }
         makeSpool = { box.shared?.voting.host.directory.flatMap { try? Spool(SpoolFile(in: $0)) } }
         onConfigurationChange = { _, changed in box.adoptSettings(changed) }

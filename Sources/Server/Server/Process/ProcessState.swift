@@ -59,7 +59,6 @@ final class ProcessState: Sendable {
     let voting: VotingControl
     let runners: RunnerPool
     let scripts: ScriptQueue
-    let joins: PartitionReserver
     /// Wakes the thread that follows a Redis server.
     let followerWakeUp: WakeUp
     let certificates: CertificateWatch
@@ -99,7 +98,6 @@ final class ProcessState: Sendable {
                 logger: logger))
         scripts = try ScriptQueue()
         runners = RunnerPool(node, locks, voting)
-        joins = try PartitionReserver(.peerThread)
         followerWakeUp = try WakeUp()
         secrets = node.settings.text(.peerKeyFile).isEmpty ? nil : try SecretControl()
         certificates = CertificateWatch(logger)

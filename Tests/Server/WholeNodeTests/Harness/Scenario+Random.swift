@@ -30,6 +30,7 @@ extension Scenario {
         (.leases, Fault.clocks + [.clockBoot, .allClocks]), (.search(.local), []), (.watch, []), (.quotas, []),
         (.conversions, []), (.mixed, []),
         (.bulk, []), (.migration, []), (.backups, []), (.cache, delays), (.logouts, delays),
+        (.waits, delays + [.powerLoss]),
     ]
     private static let delays: [Fault] = [.isolation, .split, .slowLink, .lateMessages]
 
@@ -261,6 +262,7 @@ extension Scenario {
         if keepsCRDTKeys {
             choices += [.mixed, .quotas, .counters, .visibility, .readiness, .backups, .cache, .logouts]
         }
+        if keepsCRDTKeys, layout.copies == nil, layout.consistency == "local" { choices.append(.waits) }
         // Some keys of the ledger workload have a TTL, so any eviction policy could remove them.
         if layout.evictionPolicy == nil { choices.append(.ledger) }
         if keepsCRDTKeys, (layout.copies ?? layout.regions[0]) >= 3, layout.fsync == "always" {

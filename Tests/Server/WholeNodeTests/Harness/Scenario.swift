@@ -13,7 +13,7 @@ struct Scenario: Sendable {
         /// The clients of `a2 bench linearizable`.
         case linearizable
         case cache, logouts
-        case counters, visibility, readiness, watch, leases, quotas, conversions, mixed, bulk, migration, backups
+        case counters, waits, visibility, readiness, watch, leases, quotas, conversions, mixed, bulk, migration, backups
 
         /// The name of the workload, without its service.
         var name: String { String("\(self)".prefix { $0 != "(" }) }
@@ -112,6 +112,7 @@ extension SimulatedCluster {
         case .cache: DeletionWorkload(.laterWins, on: self)
         case .logouts: DeletionWorkload(.deletionWins, on: self)
         case .counters: CounterWorkload(on: self)
+        case .waits: WaitWorkload(on: self)
         case .visibility: VisibilityWorkload(on: self)
         case .readiness: ReadinessWorkload(on: self)
         case .leases: LeaseWorkload(on: self)

@@ -126,7 +126,7 @@ final class JudgedClient {
     private static func keys(of words: [String]) -> [String]? {
         switch words[0] {
         case "FT.SEARCH", "FLUSHDB": nil
-        case "MULTI", "EXEC", "UNWATCH", "ACL": []
+        case "MULTI", "EXEC", "UNWATCH", "ACL", "WAIT", "WAITAOF": []
         case "MGET", "DEL", "EXISTS", "UNLINK": Array(words.dropFirst())
         case "MSET": stride(from: 1, to: words.count, by: 2).map { words[$0] }
         case "EVAL", "EVAL_RO": [words[3]]
