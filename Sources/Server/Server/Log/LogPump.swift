@@ -57,6 +57,7 @@ final class LogPump: @unchecked Sendable {
     var shortage: PersistenceReport.Shortage?
 
     private static var batchBytesMax: Int { workLimit(1 << 20, small: 4 << 10) }
+    private static let consumedStepBytes: UInt64 = 32 << 10
     /// The retry interval for a batch that found the disk full.
     private static let roomlessMilliseconds: Int64 = 50
 
@@ -241,6 +242,7 @@ final class LogPump: @unchecked Sendable {
     /// still being appended.
     private func writeAll(upTo end: UInt64 = .max, _ now: MonotonicTime) throws(StorageError) {
         if try !flushWhole(now) { return }
+        defer { control.buffer.consume(upTo: position) }
         while position < end, let entry = backlog.entryForLog(at: position) {
             // Flush before an entry that may exceed the reserved space, so that the writes which fit do not wait with
             // it on a full disk.
@@ -260,8 +262,11 @@ final class LogPump: @unchecked Sendable {
                 openGroups += entry.kind == .groupBegins ? 1 : -1
                 invariant(openGroups >= 0, "a transaction ends in the log without having begun")
             }
+            // Every writer reads the consumed position, so storing it for each entry would cost them all a cache miss.
+            if position / Self.consumedStepBytes != entry.next / Self.consumedStepBytes {
+                control.buffer.consume(upTo: entry.next)
+            }
             position = entry.next
-            control.buffer.consume(upTo: position)
             if batch.count >= Self.batchBytesMax || batchTail != nil, try !flushWhole(now) { return }
         }
         if try flushWhole(now), openGroups == 0 { batch.shrink(to: 4 * Self.batchBytesMax) }
@@ -295,6 +300,7 @@ final class LogPump: @unchecked Sendable {
     /// Writes the batch to the log. Returns false, and keeps the batch, if disk space or a descriptor is lacking.
     private func flush(_ now: MonotonicTime) throws(StorageError) -> Bool {
         if now < nextFlush { return false }
+        control.buffer.consume(upTo: position)
         writer.writesAhead = control.buffer.isSynchronous.load(ordering: .relaxed)
         do throws(StorageError) {
             try writer.append(
