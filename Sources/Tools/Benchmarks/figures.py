@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -B
 """Measures a2 against Valkey, Redis and etcd, and rewrites Sources/Tools/Benchmarks/Figures.md.
 
-    Sources/Tools/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table sizing|deployed|cpu|memory|strong|spread|tier|search] [--only TEXT] [--rounds N]
+    Sources/Tools/Benchmarks/figures.py A2 VALKEY_SERVER REDIS_SERVER [--table sizing|threads|deployed|cpu|memory|strong|spread|tier|search] [--only TEXT] [--rounds N]
 
 Needs a release build, redis-py, redis-benchmark, etcd and kvrocks in PATH, 8 GB of memory and an idle Linux machine. Takes about fifteen
 minutes on two cores.
@@ -618,12 +618,12 @@ def visibility_milliseconds(writer, reader, is_running):
     return statistics.median(times)
 
 
-def start_two_regions(scope, *options):
+def start_two_regions(scope, *options, threads=1):
     def measured(flags, number, peer_port):
         return Server(scope, arguments.a2, "serve", "--node-id", number, "--peer-port", peer_port, *flags.split(),
                       "--data-dir", "data", "--region", "far" if number == 3 else "near", *options)
 
-    nodes = Cluster(3, "--threads 1", peers="all", make_node=measured).nodes
+    nodes = Cluster(3, f"--threads {threads}", peers="all", make_node=measured).nodes
     patiently(lambda: all(node.send(encode("SET", "key:warm", 1), may_fail=True) == b"+OK\r\n" for node in nodes))
     patiently(lambda: all(node.info("a2_peers_up") == "2" for node in nodes))
     return nodes
@@ -671,6 +671,47 @@ def sizing_table():
         for pipeline in 1, PIPELINE:
             rates = [bench_line(server, "-t", "incr", "-c", 100, "-P", pipeline)[0] for server in servers]
             print_row(f"pipeline {pipeline}", *(f"{rate:,.0f}" for rate in rates))
+
+
+# MARK: Threads
+
+CURVE_COLUMNS = 24
+
+
+def replicated_rate(writer, threads, value_bytes):
+    """SETs per second, until both other nodes have applied them. A rate that they cannot follow does not count."""
+    count = threads * 60_000_000 // (100 + value_bytes)
+    start = time.monotonic()
+    output(arguments.a2, "bench", "-p", writer.port, "-t", "set", "-d", value_bytes, "-r", 100_000, "-n", count,
+           "-c", CONNECTIONS * threads, "-P", PIPELINE, "--threads", threads, "-q")
+    if writer.send(encode("SET", "key:last", 1) + encode("WAIT", 2, 100_000)) != b"+OK\r\n:2\r\n":
+        sys.exit("a node stays behind")
+    return count / (time.monotonic() - start)
+
+
+def threads_table():
+    # Three nodes and the client need as many cores each.
+    counts = [2 ** power for power in range(8) if 2 ** power <= max(os.cpu_count() // 4, 2)]
+    print_text(f"""The SETs per second at one node, at pipeline {PIPELINE}, until two other nodes have applied them all. The
+        regions are those of the table above. Each node has this many event loops, or I/O threads in Valkey, and the client
+        as many threads. The sweep ends at a quarter of the cores, or at two.""")
+    if os.cpu_count() < 4 * counts[-1]:
+        print_text(f"""**This machine has {os.cpu_count()} cores, so these rows cannot show how either server scales.** We have
+            measured no larger one. On yours, `figures.py --table threads` draws the curve in a few minutes.""")
+    print_head("value bytes", "threads", "a2", "", "Valkey", "")
+    for value_bytes in 100, 1000:
+        rows = []
+        for threads in counts:
+            rates = []
+            for start in (lambda scope: start_two_regions(scope, threads=threads),
+                          lambda scope: start_replicated_valkey(scope, "--io-threads", threads)):
+                with contextlib.ExitStack() as scope:
+                    rates.append(replicated_rate(start(scope)[0], threads, value_bytes))
+            rows.append(rates)
+        top = max(map(max, rows))
+        for threads, rates in zip(counts, rows):
+            cells = [(f"{rate:,.0f}", "█" * max(round(CURVE_COLUMNS * rate / top), 1)) for rate in rates]
+            print_row(f"{value_bytes:,}", str(threads), *itertools.chain(*cells))
 
 
 # MARK: Spread data
@@ -911,7 +952,8 @@ def search_table():
 
 # MARK: The page
 
-TABLES = {"sizing": ("Rates and latencies", sizing_table), "deployed": ("As deployed", deployed_table),
+TABLES = {"sizing": ("Rates and latencies", sizing_table), "threads": ("Threads", threads_table),
+          "deployed": ("As deployed", deployed_table),
           "cpu": ("CPU", cpu_table), "memory": ("Memory", memory_table),
           "strong": ("Strong keyspaces", strong_table), "spread": ("Spread data", spread_table),
           "tier": ("More data than memory", tier_table), "search": ("Vector search", search_table)}
