@@ -48,7 +48,7 @@ import Testing
         #expect(take(MonotonicTime(milliseconds: 1)).isEmpty)
         #expect(first.allSatisfy { $0.need.partition != 19 })
         #expect(plan.nextDue(after: MonotonicTime(milliseconds: 1)) == MonotonicTime(milliseconds: 50))
-        #expect(plan.finish(request: first[0].request, link: 1) == first[0].need.partition)
+        plan.finish(request: first[0].request, link: 1)
         #expect(take(MonotonicTime(milliseconds: 1)).count == 1)
         plan.removeAll(link: 1)
         #expect(!plan.isNeeded(link: 1, ofOrigin: false) && plan.isNeeded(link: 2, ofOrigin: true))

@@ -143,13 +143,18 @@ def in_clusters():
 
 
 def merging():
-    """Lanes, relays, staged frames and anti-entropy, beside the loops and long scripts of the receiving node."""
+    """Lanes, relays, long merges and anti-entropy, beside the loops and long scripts of the receiving node."""
     cluster = Cluster(0, "--threads 4 --repair-interval 1", peers="earlier", is_plain=True, prefix="merging")
     nodes = [cluster.add(flags=f"--region {region}") for region in ("eu", "us", "us")]
     writer = start_client("redis-benchmark", nodes[0], "-q -n 15000 -c 8 -P 200 -r 500 -t set,incr")
     copier = start_client("redis-cli", nodes[0], commands=MEMORY_SESSIONS[1])
     run_together(nodes[1], MEMORY_LOADS[7:], [ADMINISTRATION * 10])
     assert writer.result().returncode == copier.result().returncode == 0
+    # Bulky links in all directions, and then a joiner whose states are large.
+    for client in [start_client("redis-benchmark", node, "-q -n 3000 -c 4 -P 50 -d 10000 -r 8000 -t set") for node in nodes]:
+        assert client.result().returncode == 0
+    nodes.append(cluster.add(flags="--region ap"))
+    run_together(nodes[0], MEMORY_LOADS[:2], [MEMORY_SESSIONS[1], ["FLUSHALL"]])
     until(lambda: len({node.call("A2.DIGEST") for node in nodes}) == 1, CLIENT_SECONDS_MAX, pause_seconds=1)
     assert int(info(nodes[1])["a2_frames_merged_in_parallel"]) > 0
     for node in nodes:

@@ -127,6 +127,30 @@ private struct InterruptedResync {
         }
     }
 
+    @Test("A join under writes keeps its progress when its link breaks again and again") func keepsProgress() {
+        simulate(Layout(regions: [2])) { cluster in
+            let increments = (0..<1000).map { ["INCR", "key:\($0)"] }
+            _ = cluster.ask(cluster[1], increments)
+            cluster.awaitAgreement()
+            cluster.stop(cluster[2])
+            cluster.replaceDisk(of: cluster[2])
+            cluster.start(cluster[2])
+            // With four requests at a time, an undisturbed join takes over six seconds.
+            for _ in 0..<12 where cluster.client(2).call("PING").errorText != nil {
+                _ = cluster.ask(cluster[1], ["A2.LINK 2 UP".words, "A2.LINK 2 DELAY 100".words])
+                cluster.wait { cluster.info(cluster[1])["a2_peers_up"] == "1" ? nil : "the link is down" }
+                cluster.pass(milliseconds: 1500)
+                cluster.ask(cluster[1], "A2.LINK 2 BLOCK")
+                _ = cluster.ask(cluster[1], increments)
+            }
+            cluster.expect(cluster.client(2).call("PING").errorText == nil, "the join does not end")
+            cluster.ask(cluster[1], "A2.LINK 2 UP")
+            cluster.awaitAgreement()
+            let count = cluster.figure("a2_states_joined", at: 2)
+            cluster.expect(count < 320, "the node has joined \(count) states")
+        }
+    }
+
     @Test("A node resumes from the stable cut of its snapshot, although most partitions were never written")
     func cutOfSnapshot() {
         simulate(Layout(regions: [2])) { cluster in

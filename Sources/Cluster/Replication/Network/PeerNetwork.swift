@@ -92,7 +92,9 @@ public final class PeerNetwork {
         var faults: ReplicatorFaults { [] }
     #endif
 
-    init(node: Node, settings: ReplicationSettings, random: SeededRandom, lanes: Lanes, recovered: RecoveredState) {
+    init(
+        node: Node, settings: ReplicationSettings, random: SeededRandom, lanes: Lanes = .one, recovered: RecoveredState
+    ) {
         var random = random
         self.settings = settings
         self.node = node

@@ -107,9 +107,6 @@ extension Executor {
     }
 
     private static var briefJoinBytesMax: Int { 1 << 20 }
-    /// The most cells that a join may have left to merge without reserving its partition. They take about a
-    /// millisecond.
-    private static var briefJoinCellsMax: Int { 2048 }
     static var sliceCellsMax: Int { 256 }
 
     /// Prepares to load a state piece by piece; call before its first piece. Nil unless the state will be the base of
@@ -147,7 +144,7 @@ extension Executor {
         locking.acquire(partition)
         let isRehearsal = partitions[partition].pointee.causal.takesLargePaths
         let hasColdKeys = partitions[partition].pointee.coldBytes > 0
-        var takesLong =
+        let takesLong =
             isRehearsal || hasColdKeys || state.count + partitions[partition].pointee.usedBytes > Self.briefJoinBytesMax
         let hasClients = !node.isLoading && partitions[partition].pointee.phase != .filling
         locking.release(partition)
@@ -174,9 +171,8 @@ extension Executor {
                 try require(walk.workingBytes)
             }
             fetches.append(node.memory.tier?.fetch(walk.coldStrings))
-            takesLong = slice(of: partition) { walk.cellsLeft } > Self.briefJoinCellsMax
         }
-        let endReservation = takesLong ? node.process.reserveForMerge(partition) : nil
+        let endReservation = parksPartitions ? node.process.reserveForMerge(partition) : nil
         defer { endReservation?() }
         return Self.reserving(node.backlog.log, upTo: limit) { limit in
             joinReserved(
