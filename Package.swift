@@ -45,12 +45,13 @@ let modules: [Module] = [
     .swift("Data/Backup", .system, .cold, uses: ["Storage", "CCurl"]),
 
     .swift(
-        "Node/NodeState", .pure, .hot,
-        uses: ["Keyspace", "Backlog", "Membership", "Consensus", "RESP", "RDB", "Health", "Options", "CIntrinsics"]),
-    .swift("Node/JSON", .pure, .hot, uses: ["NodeState", "CIntrinsics"], isOptimizedInTests: false),
+        "Node/NodeParts", .pure, .hot,
+        uses: ["Backlog", "Membership", "Consensus", "RESP", "RDB", "Health", "Options"]),
+    .swift("Node/NodeState", .pure, .hot, uses: ["NodeParts", "Keyspace", "CIntrinsics"]),
+    .swift("Node/JSON", .pure, .hot, uses: ["NodeParts", "Keyspace", "CIntrinsics"], isOptimizedInTests: false),
     .swift("Node/Search", .pure, .hot, uses: ["Base", "CIntrinsics", "CText"], isOptimizedInTests: false),
     .swift(
-        "Node/Commands", .pure, .hot, uses: ["JSON", "Search", "CLua"],
+        "Node/Commands", .pure, .hot, uses: ["NodeState", "JSON", "Search", "CLua"],
         isOptimizedInTests: false),
     .swift("Node/KeyCommands", .pure, .hot, uses: ["Commands", "CIntrinsics", "CXXHash"], isOptimizedInTests: false),
     .swift(
@@ -63,16 +64,18 @@ let modules: [Module] = [
     .swift("Cluster/Remote", .pure, .hot, uses: ["Execution"], isOptimizedInTests: false),
     .swift("Cluster/Strong", .pure, .hot, uses: ["Remote"], isOptimizedInTests: false),
 
-    .swift("Server/Migration", .system, .hot, uses: ["Strong", "RESPClient"]),
+    .swift("Server/RedisLink", .system, .hot, uses: ["Remote", "RESPClient"]),
+    .swift("Server/Migration", .system, .hot, uses: ["RedisLink", "Strong"]),
+    .swift("Server/ServerParts", .system, .hot, uses: ["Execution", "Backup", "Tier", "TLS", "CYAML"]),
     .swift(
         "Server/Server", .system, .hot,
-        uses: ["Replication", "Strong", "AdminCommands", "Backup", "Tier", "Migration", "GRPC", "Uring", "CYAML"]),
+        uses: ["Replication", "Strong", "AdminCommands", "ServerParts", "Migration", "GRPC", "Uring"]),
 
     .swift("Tools/Client", .system, .hot, uses: ["RESPClient"]),
     .swift("Tools/ToolSupport", .system, .cold, uses: ["RESPClient", "Storage", "Keyspace"]),
-    .swift("Tools/DataTools", .system, .hot, uses: ["ToolSupport", "Migration", "Strong", "Backup", "Tier"]),
+    .swift("Tools/DataTools", .system, .hot, uses: ["ToolSupport", "RedisLink", "Strong", "Backup", "Tier"]),
     .swift("Tools/Console", .system, .cold, uses: ["Commands", "ToolSupport", "Gzip", "CEdit"]),
-    .swift("Tools/Admin", .system, .cold, uses: ["DataTools", "Console", "Gzip"]),
+    .swift("Tools/Admin", .system, .cold, uses: ["DataTools", "Migration", "Console", "Gzip"]),
     .swift("Tools/LoadGenerator", .system, .hot, uses: ["ToolSupport", "GRPC"]),
     .swift("Tools/Linearizability", .pure, .hot, uses: ["Base"]),
     .swift("Tools/Bench", .system, .cold, uses: ["LoadGenerator", "Linearizability"]),

@@ -57,7 +57,7 @@ import Testing
     @Test("Where the unwrapping of a value that is always there must cost nothing")
     func uncheckedUnwraps() {
         let exemptions = Exemptions([
-            "Sources/Node/NodeState/Requests/CommandTable.swift": "the rows are never empty; read once per request",
+            "Sources/Node/NodeParts/Requests/CommandTable.swift": "the rows are never empty; read once per request",
             "Sources/Data/Keyspace/Table/Table.swift":
                 "addresses of buckets and entries are never 0; read once per request",
         ])
@@ -79,7 +79,8 @@ import Testing
             ["a2_wall_nanoseconds", "CLOCK_REALTIME", "gettimeofday", "Date"].flatMap { CodeRules.word($0, file) }
         }
         let exemptions = Exemptions([
-            clock: "declares it", "Sources/Server/Server/Process/Moment+Now.swift": "passes it to the cluster's clock",
+            clock: "declares it",
+            "Sources/Server/ServerParts/Process/Moment+Now.swift": "passes it to the cluster's clock",
         ])
         check(product, except: exemptions) { CodeRules.word("machineTime", $0) }
     }
@@ -88,7 +89,7 @@ import Testing
         let exemptions = Exemptions([
             "Sources/Support/Base/ByteBuffer.swift": "an allocation has failed, as it can for any Swift array",
             "Sources/Support/Base/Invariants.swift": "the state is corrupt, and the reason must be seen",
-            "Sources/Data/Keyspace/Table/CountedBlock.swift":
+            "Sources/Support/Base/CountedBlock.swift":
                 "the same, for a value that the node has promised to keep",
             "Sources/Support/OS/HugePages.swift":
                 "without memory the process cannot continue, and the reason must be seen",
@@ -100,11 +101,12 @@ import Testing
 
     @Test("The modules above Commands know commands by the flags of their rows, not by name") func commandNames() {
         let exemptions = Exemptions([
-            "Sources/Server/Server/HTTP/Gateway.swift": "writes the commands that a path stands for, as a client does",
+            "Sources/Server/ServerParts/HTTP/Gateway.swift":
+                "writes the commands that a path stands for, as a client does",
             "Sources/Cluster/Replication/Replicator/Replicator+Loading.swift":
                 "a log line names the operator's command",
         ])
-        let modules = ["Execution", "Replication", "Strong", "Remote", "Server"]
+        let modules = ["Execution", "Replication", "Strong", "Remote", "ServerParts", "Server"]
         let files = SourceTree.swift.filter { modules.contains($0.target ?? "") }
         let names = Set(CommandRow.all.filter { !$0.isSubcommand }.map(\.name))
         check(files, except: exemptions) { CodeRules.commandNames(names, $0) }
@@ -114,15 +116,14 @@ import Testing
         let exemptions = Exemptions([
             "Sources/Support/OS/CrashHandler.swift": "set before the handler is installed, which can take no lock",
             "Sources/Support/OS/Thread.swift": "the caller waits until the other thread has ended",
-            "Sources/Node/NodeState/MemoryGrant.swift": "the node outlives each of its commands",
             "Sources/Protocols/RDB/Crc64.swift": "a table that is complete before any thread reads it",
             "Sources/Server/Server/Process/WorkerPool.swift":
                 "a wake-up hands the work over, and another hands it back",
             "Sources/Support/Base/Guarded.swift":
                 "an address that only ThreadSanitizer's build has, and that is never dereferenced",
             "Sources/Node/Commands/Dispatch/Rows.swift": "rows that are complete before any thread reads them",
-            "Sources/Node/NodeState/Requests/CommandSpec.swift": "rows that are complete before any thread reads them",
-            "Sources/Node/NodeState/Requests/CommandTable.swift": "rows that are complete before any thread reads them",
+            "Sources/Node/NodeParts/Requests/CommandSpec.swift": "rows that are complete before any thread reads them",
+            "Sources/Node/NodeParts/Requests/CommandTable.swift": "rows that are complete before any thread reads them",
             "Sources/Data/Keyspace/Quotas/QuotaHandle.swift":
                 "the node keeps its coordinator, and the held partition its accounts",
             "Sources/Node/Commands/Dispatch/Invocation.swift":
@@ -134,18 +135,18 @@ import Testing
                 "a definition never changes, and a cursor has one holder",
             "Sources/Node/Commands/Indexes/SearchIndex.swift": "a definition never changes",
             "Sources/Node/Commands/Indexes/QueryTask.swift": "only the thread that has taken a cursor uses it",
-            "Sources/Node/NodeState/Listening/Waiter.swift": "only the thread that has claimed a waiter changes it",
-            "Sources/Node/NodeState/Statistics/LoopStatistics.swift":
+            "Sources/Node/NodeParts/Listening/Waiter.swift": "only the thread that has claimed a waiter changes it",
+            "Sources/Node/NodeParts/Statistics/LoopStatistics.swift":
                 "atomics; only the pointer to them is unknown to the compiler",
             "Sources/Data/Keyspace/Partition/Partition.swift": "addresses of partitions, which are lent under locks",
-            "Sources/Server/Migration/Serving/ReplicaLink.swift":
+            "Sources/Server/RedisLink/Replicas/ReplicaLink.swift":
                 "a loop hands it to one thread and keeps no reference",
             "Sources/Support/OS/HugePages.swift": "guarded by its lock",
             "Sources/Support/OS/Lock.swift": "a pthread mutex behind a pointer that never changes",
             "Sources/Data/Backlog/LargeFrames.swift": "bytes that no longer change",
             "Sources/Data/Backlog/Backlog.swift": "positions are atomic, bytes belong to the thread that reserved them",
             "Sources/Support/TLS/TLSContext.swift": "nothing changes it once it is made",
-            "Sources/Server/Server/Log/IdentityKeeper.swift": "guarded by its lock",
+            "Sources/Server/ServerParts/Log/IdentityKeeper.swift": "guarded by its lock",
             "Sources/Server/Server/Log/LogPump.swift": "guarded by its lock",
             "Sources/Server/Server/Process/PartitionLocks.swift": "the locks themselves",
             "Sources/Server/Server/Scripts/ScriptThread.swift":

@@ -3,9 +3,7 @@
 /// The `maxmemory` check before a command only accounts for earlier commands, and a tiny request can demand gigabytes.
 /// Replies, transactions, scripts and commands that expand their arguments all take their limit from here.
 import A2Base
-import A2Keyspace
 import A2RESP
-import Synchronization
 
 public struct RequestMemory {
     /// The memory that every request may use, so that ordinary requests work on a full node as they do on Redis.
@@ -20,13 +18,12 @@ public struct RequestMemory {
     private let spareBytes: Int
     private let makesRoom: Bool
 
-    /// `countedBytes` is the part of `MemoryBudget.clientBytes` that belongs to the request itself.
-    public init(_ node: Node, countedBytes: Int = 0) {
-        limitBytes = node.memory.enforcedBytes
-        dataBytes = node.memory.dataBytes
-        clientBytes = node.memory.clientBytes.load(ordering: .relaxed) - countedBytes
-        spareBytes = node.memory.spareBytes
-        makesRoom = node.memory.makesRoom
+    public init(limitBytes: Int, dataBytes: Int, clientBytes: Int, spareBytes: Int, makesRoom: Bool) {
+        self.limitBytes = limitBytes
+        self.dataBytes = dataBytes
+        self.clientBytes = clientBytes
+        self.spareBytes = spareBytes
+        self.makesRoom = makesRoom
     }
 
     /// The limit for memory that is freed after the request. A full node must still answer reads, so this is in
@@ -38,7 +35,7 @@ public struct RequestMemory {
 
     /// The limit of the temporary memory of all clients together. It is at most half of the spare memory, because a
     /// growing buffer briefly exists twice, but never below `bytesMin`.
-    static func sharedBytesMax(_ limitBytes: Int, _ dataBytes: Int, _ spareBytes: Int) -> Int {
+    public static func sharedBytesMax(_ limitBytes: Int, _ dataBytes: Int, _ spareBytes: Int) -> Int {
         max(min(limitBytes > 0 ? max(limitBytes, dataBytes) : .max, spareBytes / 2), bytesMin)
     }
 

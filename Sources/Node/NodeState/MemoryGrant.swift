@@ -6,6 +6,7 @@
 /// destroyed.
 import A2Base
 import A2Keyspace
+import Synchronization
 
 public final class MemoryGrant {
     public enum Purpose: Sendable {
@@ -15,7 +16,7 @@ public final class MemoryGrant {
     }
 
     /// Each thread may take this much without asking.
-    public static let ungrantedBytesMax = 4 << 20
+    public static var ungrantedBytesMax: Int { CommandGrant.ungrantedBytesMax }
     /// How long a client's command waits for other grants to end, and for evicted memory to return to the system.
     public static let waitMillisecondsMax: Int64 = 2000
 
@@ -39,25 +40,20 @@ public final class MemoryGrant {
     public func end() { node.memory.endGrant(held: &heldBytes) }
 }
 
-/// The grant of the running command. The executor returns it after the commit.
-public struct CommandGrant {
-    private unowned(unsafe) let node: Node
-    private let context: UnsafeMutablePointer<ExecutionContext>
-    private let purpose: MemoryGrant.Purpose
-
+extension CommandGrant {
+    /// The node must outlive the grant.
     public init(on node: Node, _ context: UnsafeMutablePointer<ExecutionContext>, for purpose: MemoryGrant.Purpose) {
-        self.node = node
-        self.context = context
-        self.purpose = purpose
+        let holder = (UnsafeRawPointer(Unmanaged.passUnretained(node).toOpaque()), UnsafeMutableRawPointer(context))
+        switch purpose {
+        case .work: self.init(holder) { bytes, holder throws(CommandError) in try Self.ask(bytes, holder, for: .work) }
+        case .removal:
+            self.init(holder) { bytes, holder throws(CommandError) in try Self.ask(bytes, holder, for: .removal) }
+        }
     }
 
-    @inline(__always)
-    public func grow(to bytes: Int) throws(CommandError) {
-        if bytes > MemoryGrant.ungrantedBytesMax { try askBudget(for: bytes) }
-    }
-
-    @inline(never)
-    private func askBudget(for bytes: Int) throws(CommandError) {
+    private static func ask(_ bytes: Int, _ holder: Holder, for purpose: MemoryGrant.Purpose) throws(CommandError) {
+        let node = Unmanaged<Node>.fromOpaque(holder.node).takeUnretainedValue()
+        let context = holder.context.assumingMemoryBound(to: ExecutionContext.self)
         var heldBytes = context.pointee.grantedBytes
         guard node.memory.grant(bytes, held: &heldBytes, for: purpose) else {
             throw .lacksMemory(neededBytes: bytes, freeBytes: heldBytes + node.memory.grantableBytes(for: purpose))
@@ -66,6 +62,12 @@ public struct CommandGrant {
     }
 }
 
-extension CommandError {
-    public var isLackOfMemory: Bool { if case .lacksMemory = self { true } else { false } }
+extension RequestMemory {
+    /// `countedBytes` is the part of `MemoryBudget.clientBytes` that belongs to the request itself.
+    public init(_ node: Node, countedBytes: Int = 0) {
+        self.init(
+            limitBytes: node.memory.enforcedBytes, dataBytes: node.memory.dataBytes,
+            clientBytes: node.memory.clientBytes.load(ordering: .relaxed) - countedBytes,
+            spareBytes: node.memory.spareBytes, makesRoom: node.memory.makesRoom)
+    }
 }

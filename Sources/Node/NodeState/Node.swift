@@ -3,6 +3,7 @@
 import A2Backlog
 import A2Base
 import A2Keyspace
+@_exported import A2NodeParts
 import A2Options
 import A2PeerWire
 import Synchronization

@@ -8,6 +8,7 @@ import A2Keyspace
 import A2NodeState
 import A2OS
 import A2PeerWire
+@_exported import A2RedisLink
 import A2Strong
 
 public struct HostLocking: PartitionLocking {
@@ -179,8 +180,4 @@ extension PartitionVisit {
         let fields = key(KeyspaceCatalog.key, database: StoredUsers.database).makeCollection(.hash)
         name.withView { name in value.withView { fields?.elementToChange(name).set(.bytes($0)) } }
     }
-}
-
-extension [[UInt8]] {
-    public init(words: String...) { self = words.map { [UInt8]($0.utf8) } }
 }

@@ -28,14 +28,14 @@ public final class ReplicationClient: Sendable {
     }
 
     public var lastInput: MonotonicTime { MonotonicTime(milliseconds: lastInputMilliseconds.load(ordering: .relaxed)) }
-    var silentMilliseconds: Int64 { SystemClock.monotonicTime - lastInput }
+    public var silentMilliseconds: Int64 { SystemClock.monotonicTime - lastInput }
 
-    func noteInput() { lastInputMilliseconds.store(SystemClock.monotonicTime.milliseconds, ordering: .relaxed) }
+    public func noteInput() { lastInputMilliseconds.store(SystemClock.monotonicTime.milliseconds, ordering: .relaxed) }
 
     /// Marks the link as killed. The link's own thread notices the mark and closes the socket.
     public func kill() { killed.store(true, ordering: .relaxed) }
 
-    var isKilled: Bool { killed.load(ordering: .relaxed) }
+    public var isKilled: Bool { killed.load(ordering: .relaxed) }
 }
 
 public final class ReplicationClients: Sendable {
@@ -45,7 +45,7 @@ public final class ReplicationClients: Sendable {
 
     public var all: [ReplicationClient] { clients.withLock { $0.filter { !$0.isKilled } } }
 
-    func add(_ client: ReplicationClient) { clients.withLock { $0.append(client) } }
+    public func add(_ client: ReplicationClient) { clients.withLock { $0.append(client) } }
 
-    func remove(_ client: ReplicationClient) { clients.withLock { $0.removeAll { $0 === client } } }
+    public func remove(_ client: ReplicationClient) { clients.withLock { $0.removeAll { $0 === client } } }
 }

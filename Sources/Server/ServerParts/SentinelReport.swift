@@ -7,12 +7,12 @@ import A2Options
 import A2PeerWire
 import A2RESP
 
-struct SentinelReport {
+public struct SentinelReport {
     private let settings: Settings
     private let view: SentinelView
     private let isEncrypted: Bool
 
-    init(_ node: Node, _ session: borrowing Session) {
+    public init(_ node: Node, _ session: borrowing Session) {
         settings = node.settings
         isEncrypted = session.isEncrypted
         view = SentinelView(node, localAddress: session.localAddress)
@@ -31,7 +31,7 @@ struct SentinelReport {
         return plain == 0 || isEncrypted && encrypted != 0 ? encrypted : plain
     }
 
-    func answer(_ arguments: Arguments, _ reply: inout ReplyWriter) throws(CommandError) {
+    public func answer(_ arguments: Arguments, _ reply: inout ReplyWriter) throws(CommandError) {
         let subcommand = arguments[1].string.lowercased()
         let isKnownName = arguments.count == 3 && arguments[2].string == name
         switch (subcommand, arguments.count) {
@@ -111,7 +111,7 @@ struct SentinelReport {
         }
     }
 
-    func writeInfo(_ reply: inout ReplyWriter) {
+    public func writeInfo(_ reply: inout ReplyWriter) {
         let own = view.members[0]
         let member = view.named ?? view.members[0]
         let lines = [
@@ -125,14 +125,14 @@ struct SentinelReport {
         lines.map { $0 + "\r\n" }.joined().withBytes { reply.verbatim("txt", $0) }
     }
 
-    func writeRole(_ reply: inout ReplyWriter) {
+    public func writeRole(_ reply: inout ReplyWriter) {
         reply.array(2)
         reply.bulk("sentinel")
         reply.array(1)
         reply.bulk(name)
     }
 
-    func describeSwitch(from former: SentinelView.Member, to named: SentinelView.Member) -> String {
+    public func describeSwitch(from former: SentinelView.Member, to named: SentinelView.Member) -> String {
         "\(name) \(former.entrance.host) \(port(of: former)) \(named.entrance.host) \(port(of: named))"
     }
 }

@@ -2,7 +2,6 @@
 ///
 /// Layout: reference count, length, capacity, then the bytes. The entry holds one reference, and each unsent reply
 /// another. The bytes are changed only while there is one reference.
-import A2Base
 import A2CIntrinsics
 import Synchronization
 
@@ -49,7 +48,7 @@ public struct CountedBlock {
         address.assumingMemoryBound(to: Atomic<Int>.self)
     }
 
-    var referenceCount: Int { references.pointee.load(ordering: .acquiring) }
+    public var referenceCount: Int { references.pointee.load(ordering: .acquiring) }
 
     public var isUnique: Bool { referenceCount == 1 }
 

@@ -4,6 +4,7 @@ import Testing
 
 @testable import A2AdminCommands
 @testable import A2Commands
+@testable import A2NodeParts
 @testable import A2NodeState
 
 struct ArgumentSyntaxTests {

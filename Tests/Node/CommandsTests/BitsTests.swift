@@ -3,6 +3,7 @@ import A2Base
 import Testing
 
 @testable import A2KeyCommands
+@testable import A2NodeParts
 @testable import A2NodeState
 
 private func randomBytes(_ random: inout SeededRandom) -> [UInt8] {

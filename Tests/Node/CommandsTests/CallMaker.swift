@@ -4,6 +4,7 @@ import A2Base
 
 @testable import A2AdminCommands
 @testable import A2Commands
+@testable import A2NodeParts
 @testable import A2NodeState
 
 struct CallMaker {

@@ -7,6 +7,7 @@ import A2PeerWire
 
 @testable import A2Commands
 @testable import A2JSON
+@testable import A2NodeParts
 @testable import A2NodeState
 
 struct ExtremePeer {

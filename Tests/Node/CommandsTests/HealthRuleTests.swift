@@ -4,6 +4,7 @@ import A2Base
 import Testing
 
 @testable import A2Health
+@testable import A2NodeParts
 @testable import A2NodeState
 
 @Suite struct HealthRuleTests {

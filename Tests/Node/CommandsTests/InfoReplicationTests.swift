@@ -7,6 +7,7 @@ import A2RESP
 import Testing
 
 @testable import A2Commands
+@testable import A2NodeParts
 @testable import A2NodeState
 
 struct InfoReplicationTests {

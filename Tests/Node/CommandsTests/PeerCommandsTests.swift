@@ -7,6 +7,7 @@ import A2RESP
 import Testing
 
 @testable import A2Commands
+@testable import A2NodeParts
 @testable import A2NodeState
 
 /// A cluster seen from node 1: one peer in good health, one that has gone silent, one that is no member any more.

@@ -5,6 +5,7 @@ import A2TestSupport
 import Testing
 
 @testable import A2Commands
+@testable import A2NodeParts
 @testable import A2NodeState
 
 @Suite struct RequestMemoryTests {

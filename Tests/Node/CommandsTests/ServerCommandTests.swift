@@ -6,6 +6,7 @@ import Synchronization
 import Testing
 
 @testable import A2Commands
+@testable import A2NodeParts
 @testable import A2NodeState
 
 struct ServerCommandTests {

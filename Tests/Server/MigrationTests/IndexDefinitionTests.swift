@@ -3,6 +3,7 @@ import A2RESP
 import Testing
 
 @testable import A2Migration
+@testable import A2RedisLink
 
 @Suite struct IndexDefinitionTests {
     private func list(_ words: String) -> [ReplyValue] {

@@ -6,6 +6,7 @@ import Foundation
 import Testing
 
 @testable import A2Migration
+@testable import A2RedisLink
 
 @Suite struct ReplicationStreamTests {
     @Test("A position needs a whole id, and numbers that cannot overflow") func positions() {

@@ -4,6 +4,7 @@ import Glibc
 import Testing
 
 @testable import A2Migration
+@testable import A2RedisLink
 
 @Suite struct SourceShardTests {
     /// The replies wait in the socket before the first request, so no thread has to play the source.

@@ -2,6 +2,7 @@
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 @Suite struct DiskAlarmTests {
     private func changes(total: Int, needed: Int = 0, _ free: Int...) -> [DiskAlarm.Change?] {

@@ -11,6 +11,7 @@ import Synchronization
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 /// A node with a data directory, whose log pump runs only when the test calls it.
 private final class PumpNode: Sendable {

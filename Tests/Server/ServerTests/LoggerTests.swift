@@ -6,6 +6,7 @@ import Glibc
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 @Suite struct LoggerTests {
     private func line(_ format: LogFormat, _ message: String, _ fields: KeyValuePairs<String, LogField>) -> String {

@@ -5,6 +5,7 @@ import A2Options
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 @Suite struct OperationsTests {
     @Test("A loop is stalled when it has not turned for longer than a quiet loop takes")

@@ -9,6 +9,7 @@ import Synchronization
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 final class PeerNode {
     let shared: ProcessState

@@ -6,6 +6,7 @@ import Glibc
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 @Suite struct PeerOptionsTests {
     private let directory: TemporaryDirectory

@@ -11,6 +11,7 @@ import Synchronization
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 /// The tests run one at a time, because some of them measure time.
 @Suite(.blocking, .serialized) struct PeerThreadTests {

@@ -3,8 +3,10 @@ import A2Base
 import Synchronization
 import Testing
 
+@testable import A2NodeParts
 @testable import A2NodeState
 @testable import A2Server
+@testable import A2ServerParts
 
 @Suite struct SchedulerTests {
     @Test("Deadlines pass in order, and an ended or replaced wait leaves nothing behind", arguments: 0..<UInt64(5))

@@ -8,6 +8,7 @@ import A2Replication
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 /// The test's side of a scripted machine; both threads use it.
 final class Script: Sendable {

@@ -3,6 +3,7 @@ import A2Base
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 @Suite struct SlowDiskTests {
     @Test("The alarm ignores short waits, and lasts through the pauses between long ones")

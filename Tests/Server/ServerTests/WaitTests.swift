@@ -8,6 +8,7 @@ import Synchronization
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 @Suite(.blocking) struct WaitTests {
     private func waiting(_ node: PeerNode, _ count: Int) -> Bool {

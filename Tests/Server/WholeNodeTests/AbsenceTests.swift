@@ -8,6 +8,7 @@ import A2TestSupport
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 @testable import A2Storage
 
 @Suite(.longRunning, .needsDebugBuild) struct AbsenceTests {

@@ -9,6 +9,7 @@ import A2TestSupport
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 private let quick = ["backup-log-seconds=1"]
 private let single = Layout(regions: [1], options: quick)

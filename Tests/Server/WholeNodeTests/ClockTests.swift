@@ -7,6 +7,7 @@ import A2TestSupport
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 @Suite(.longRunning, .needsDebugBuild) struct ClockTests {
     private static let dayMilliseconds: Int64 = 86_400_000

@@ -4,6 +4,7 @@ import A2TestSupport
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 @Suite(.longRunning, .needsDebugBuild) struct IdentityTests {
     @Test("A node that loses power just after its reply to A2.LEAVE still leaves") func leave() {

@@ -6,6 +6,7 @@ import A2TestSupport
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 extension SimulatedCluster {
     /// Node 1 loses power with an increment of n that its peers have, and its disk may lack.

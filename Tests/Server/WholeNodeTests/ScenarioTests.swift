@@ -8,6 +8,7 @@ import A2TestSupport
 import Testing
 
 @testable import A2Server
+@testable import A2ServerParts
 
 @Suite(.longRunning, .needsDebugBuild) struct ScenarioTests {
     @Test("Strong, spread, quorum and blocked clients pass moves, an expel and power loss, with the same trace twice")

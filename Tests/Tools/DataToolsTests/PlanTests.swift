@@ -8,6 +8,7 @@ import Testing
 
 @testable import A2Admin
 @testable import A2Migration
+@testable import A2RedisLink
 
 @Suite struct PlanTests {
     /// A command after `>` is a script's call.

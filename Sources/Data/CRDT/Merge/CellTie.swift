@@ -1,6 +1,5 @@
 /// Two copies of a cell that have the same stamp but show different values, so one of them is damaged.
 import A2Base
-import A2CRDT
 
 public struct CellTie: Equatable, Sendable {
     public struct Copy: Equatable, Sendable {

@@ -1,6 +1,5 @@
 /// Two concurrent writes that a single Redis server would not both have allowed, or of which one was lost.
 import A2Base
-import A2CRDT
 
 public final class Conflict: Sendable {
     /// If one peer write conflicts with several claims, the kind that is declared first here is reported.
@@ -22,7 +21,7 @@ public final class Conflict: Sendable {
         /// The first bytes of the written value; nil if the write has no value, or it is no longer known.
         public let value: [UInt8]?
 
-        init(_ stamp: Stamp, _ value: ByteView?) {
+        public init(_ stamp: Stamp, _ value: ByteView?) {
             self.stamp = stamp
             self.value = value?.shortened(to: 64)
         }
@@ -38,7 +37,7 @@ public final class Conflict: Sendable {
     /// The id of this node's client; 0 if it is not known.
     public let client: UInt64
 
-    init(_ kind: Kind, at place: CellPlace, own: Side, rival: Side, client: UInt64) {
+    public init(_ kind: Kind, at place: CellPlace, own: Side, rival: Side, client: UInt64) {
         self.kind = kind
         self.own = own
         self.rival = rival

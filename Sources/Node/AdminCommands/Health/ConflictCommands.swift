@@ -1,6 +1,7 @@
 /// A2.CONFLICTS, and the findings on conflicts: which have happened, and which claims could not be checked.
 /// `a2 plan` says what to do about them.
 import A2Base
+import A2CRDT
 import A2Commands
 import A2Health
 import A2Keyspace

@@ -1,4 +1,5 @@
 /// Discards or retracts replies, and releases the reference-counted value blocks that they refer to.
+import A2Base
 import A2Keyspace
 import A2RESP
 

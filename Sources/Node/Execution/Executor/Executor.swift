@@ -367,8 +367,8 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
             node.health.activity.withLock { [sample] in $0.add(sample) }
         }
         node.statistics.hotKeys.sample(
-            call.command, arguments: call.arguments, database: call.session.database, partitions: node.partitions,
-            pace: &samplePace)
+            call.command, arguments: call.arguments, database: call.session.database, pace: &samplePace,
+            hash: { [node] in node.partitions[0].pointee.hash(of: $0) })
         node.health.queues.sample(
             call.command, call.arguments, database: call.session.database, partitions: partitions,
             clock: { [node] in node.process.monotonicTime() })

@@ -1,5 +1,6 @@
 /// The one place where a call claims cells, by the `ClaimRule` of its row. `ClaimJournal` finds the conflicts.
 import A2Base
+import A2CRDT
 import A2Commands
 import A2Keyspace
 import A2NodeState

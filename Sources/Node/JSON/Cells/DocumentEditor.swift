@@ -5,7 +5,7 @@
 import A2Base
 import A2CRDT
 import A2Keyspace
-import A2NodeState
+import A2NodeParts
 
 public struct DocumentEditor {
     private enum Change {

@@ -5,7 +5,7 @@
 import A2Base
 import A2CRDT
 import A2Keyspace
-import A2NodeState
+import A2NodeParts
 
 extension DocumentEditor {
     /// From this many members of a patch on, the target's members are indexed instead of searched one by one.

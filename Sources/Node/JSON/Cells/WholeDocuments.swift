@@ -3,7 +3,7 @@
 import A2Base
 import A2CRDT
 import A2Keyspace
-import A2NodeState
+import A2NodeParts
 import A2RDB
 
 extension KeyHandle {

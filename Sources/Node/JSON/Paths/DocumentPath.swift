@@ -3,7 +3,7 @@
 /// A path that begins with `$` is a JSONPath (RFC 9535), for which a command replies with all matches. Any other is a *legacy*
 /// path, such as `.a.b` or `a[0]`: it selects in the same way, but the command replies with one result or an error.
 import A2Base
-import A2NodeState
+import A2NodeParts
 
 public struct DocumentPath: Sendable {
     struct Segment: Sendable {

@@ -2,7 +2,7 @@
 ///
 /// A short path can demand work that grows with a high power of the document's size, so the work and the memory are bounded.
 import A2Base
-import A2NodeState
+import A2NodeParts
 
 public struct PathEvaluator {
     private typealias Segment = DocumentPath.Segment

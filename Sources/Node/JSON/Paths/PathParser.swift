@@ -1,6 +1,6 @@
 /// Parses a JSONPath. Unlike RFC 9535, it accepts a dot before a bracket and more punctuation in a name, as Redis does.
 import A2Base
-import A2NodeState
+import A2NodeParts
 
 struct PathParser {
     private typealias Selector = DocumentPath.Selector

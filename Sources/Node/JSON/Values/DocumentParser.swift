@@ -1,6 +1,6 @@
 /// Reads JSON text (RFC 8259) straight into a `PackedValue`. The errors have the texts of Redis.
 import A2Base
-import A2NodeState
+import A2NodeParts
 
 /// A value that a client has sent.
 public struct ParsedValue {

@@ -1,6 +1,5 @@
 /// How a call uses a key, as distinguished by %R~ and %W~. EXISTS neither reads nor writes.
 import A2Base
-import A2Keyspace
 
 public struct KeyUse: OptionSet, Sendable {
     public let rawValue: UInt8
@@ -28,21 +27,6 @@ extension CommandSpec {
         guard ByteView(name) == ByteView("SET") else { return onlyReadsBits(arguments) ? .read : .both }
         return (3..<max(arguments.count, 3)).contains { arguments.isWord($0, "get") } ? .both : .write
     }
-
-    /// How much of a cold key a call needs.
-    public func need(of spec: KeySpec, in arguments: Arguments) -> ValueNeed {
-        guard flags.contains(.ignoresValues) else { return .whole }
-        guard flags.contains(.write) else { return .none }
-        let readsValue =
-            spec.use == nil
-            && (3..<max(arguments.count, 3)).contains { index in
-                Self.optionsThatRead.contains { arguments.isWord(index, $0) }
-            }
-        return readsValue ? .whole : .toReplace
-    }
-
-    /// The options with which SET reads the key's former value.
-    private static let optionsThatRead: [StaticString] = ["get", "ifeq", "ifne", "ifdeq", "ifdne"]
 
     /// Whether a BITFIELD call has only GET operations. A malformed call counts as a write.
     private func onlyReadsBits(_ arguments: Arguments) -> Bool {

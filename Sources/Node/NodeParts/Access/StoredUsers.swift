@@ -5,7 +5,6 @@
 /// seen both; meanwhile the user gets the intersection of what they allow.
 import A2Base
 import A2CRDT
-import A2Keyspace
 
 public enum StoredUsers {
     public static let database = StoredCode.database + 1

@@ -146,7 +146,7 @@ public enum Denial: Comparable {
     case pattern(Int)
     case channel(Int)
 
-    func object(_ command: CommandSpec.Reference, _ arguments: Arguments) -> [UInt8] {
+    public func object(_ command: CommandSpec.Reference, _ arguments: Arguments) -> [UInt8] {
         switch self {
         case .command: Array(command.pointee.fullName.utf8)
         case .allKeys: Array("*".utf8)
@@ -155,7 +155,7 @@ public enum Denial: Comparable {
         }
     }
 
-    var reason: AccessLog.Reason {
+    public var reason: AccessLog.Reason {
         switch self {
         case .command: .command
         case .allKeys, .key, .pattern: .key
@@ -169,7 +169,7 @@ public enum Denial: Comparable {
             + "'\(object(command, arguments).text)' \(reason)"
     }
 
-    func error(for user: User, command: CommandSpec.Reference, arguments: Arguments, place: AccessLog.Place)
+    public func error(for user: User, command: CommandSpec.Reference, arguments: Arguments, place: AccessLog.Place)
         -> CommandError
     {
         if case .pattern(let index) = self {

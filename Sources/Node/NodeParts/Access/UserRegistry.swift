@@ -136,7 +136,7 @@ public final class UserRegistry: Sendable {
 
     /// Marks the users as provisional while the node is loading, because they arrive with the data. Local users are not
     /// affected.
-    func noteLoading(_ isLoading: Bool) {
+    public func noteLoading(_ isLoading: Bool) {
         state.withLock { state in
             guard exchange(&state.isNodeLoading, with: isLoading) != isLoading, !state.areLocal else { return }
             for name in Array(state.users.keys) { compile(name, &state) }
@@ -222,30 +222,5 @@ public final class UserRegistry: Sendable {
 
     public var fileContents: [UInt8] {
         all.flatMap { User($0.name, storedRules(of: $0.name) ?? $0.rules).line + [10] }
-    }
-}
-
-extension Node {
-    /// The reason why the default user must not be given a password; nil if it may. A password protects nothing if
-    /// peers can connect without a secret, so the node would close its peer port. The settings are an argument, because
-    /// CONFIG SET holds their lock.
-    public func objectionToPassword(_ settings: Settings) -> String? {
-        guard settings.text(.peerSecretFile).isEmpty,
-            !settings.list(.peer).isEmpty || cluster.withLock({ $0.peers.contains(where: \.isPresent) })
-        else { return nil }
-        return "the nodes of this cluster connect without a secret: start them with --peer-secret-file first"
-    }
-
-    /// Returns the error for a denied call and records it in ACL LOG; nil if the call is allowed.
-    public func refusal(
-        of command: CommandSpec.Reference, _ arguments: Arguments, _ session: UnsafeMutablePointer<Session>,
-        in place: AccessLog.Place, nowMilliseconds: Int64
-    ) -> CommandError? {
-        guard let denial = session.pointee.access?.denial(command, arguments) else { return nil }
-        let user = session.pointee.user
-        let event = AccessLog.Event(
-            reason: denial.reason, place: place, object: denial.object(command, arguments), user: user.name)
-        users.log.withLock { $0.add(event, session.pointee, command, nowMilliseconds: nowMilliseconds) }
-        return denial.error(for: user, command: command, arguments: arguments, place: place)
     }
 }

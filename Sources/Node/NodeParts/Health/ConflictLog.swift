@@ -1,7 +1,7 @@
 /// The conflicts that this node has counted, by key prefix, and the keys that clients use together.
 /// All times are monotonic milliseconds.
 import A2Base
-import A2Keyspace
+import A2CRDT
 import Synchronization
 
 public final class ConflictLog: Sendable {
@@ -50,10 +50,12 @@ public final class ConflictLog: Sendable {
     private let table = Guarded<[RowKey: Row]>([:])
     private let groups = Guarded(WorkloadSummary())
     /// The number of times that `groups` has been emptied.
-    let resetCount = Atomic(0)
+    public let resetCount = Atomic(0)
     private let unchecked = Guarded((total: 0, recent: HourlyCount()))
 
     private static let rowsMax = 256
+
+    public init() {}
 
     public var rows: [Row] {
         table.withLock { Array($0.values) }.sorted { ($0.prefix, $0.kind.rawValue) < ($1.prefix, $1.kind.rawValue) }
@@ -109,5 +111,5 @@ public final class ConflictLog: Sendable {
     /// The stems whose keys one command, transaction or script has used together on this node.
     public var usedTogether: WorkloadSummary { groups.withLock { $0 } }
 
-    func add(group use: WorkloadSummary.Use) { groups.withLock { $0.add(use) } }
+    public func add(group use: WorkloadSummary.Use) { groups.withLock { $0.add(use) } }
 }

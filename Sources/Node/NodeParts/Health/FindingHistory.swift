@@ -23,6 +23,8 @@ public struct FindingHistory: Sendable {
     /// The wall clock by which the entries are dated.
     private var clock = ClockLead.zero
 
+    public init() {}
+
     /// Takes the conditions that hold now, and returns the findings.
     public mutating func update(
         _ observed: [(Finding, Timing)], now: MonotonicTime, unixMilliseconds: Int64

@@ -132,6 +132,8 @@ public struct RecentActivity: Sendable {
     private static let levelsMax = 60
     private static let samplesPerPeriodMax = 512
 
+    public init() {}
+
     public var sum: Period { closed.reduce(into: open) { $0.add($1) } }
 
     public var lastSecond: Period { closed.last ?? Period() }
@@ -194,8 +196,8 @@ extension LoopStatistics.Row {
 
     fileprivate func growth(since former: Self) -> Self {
         var row = Self()
-        row.histogram = zip(histogram, former.histogram).map(A2NodeState.growth)
-        row.ticks = A2NodeState.growth(ticks, former.ticks)
+        row.histogram = zip(histogram, former.histogram).map(A2NodeParts.growth)
+        row.ticks = A2NodeParts.growth(ticks, former.ticks)
         row.calls = row.histogram.reduce(0, &+)
         return row
     }

@@ -21,7 +21,7 @@ public final class ChannelTable: Sendable {
     private let clientEvents: ClientEvents
     private let interest: PeerInterest
 
-    init(_ clientEvents: ClientEvents, _ interest: PeerInterest) {
+    public init(_ clientEvents: ClientEvents, _ interest: PeerInterest) {
         self.clientEvents = clientEvents
         self.interest = interest
     }

@@ -78,7 +78,7 @@ public final class ClientEvents: Sendable {
     /// With more events than this in a box, publishers wait.
     public static let crowdedCount = 1024
 
-    init(loopCount: Int) { boxes = (0..<loopCount).map { _ in Box() } }
+    public init(loopCount: Int) { boxes = (0..<loopCount).map { _ in Box() } }
 
     public var loops: Range<Int> { boxes.indices }
 

@@ -2,7 +2,7 @@
 ///
 /// Event loops update the local side. The peer thread updates the remote side and sends the pending changes.
 import A2Base
-import A2Keyspace
+import A2CRDT
 import A2PeerWire
 import Synchronization
 
@@ -47,7 +47,7 @@ public final class PeerInterest: Sendable {
     private let isNew = Atomic<Bool>(false)
     /// Messages dropped because a link was full or down.
     public let dropped = Atomic<Int>(0)
-    let turnMilliseconds = Atomic<Int64>(0)
+    public let turnMilliseconds = Atomic<Int64>(0)
 
     /// The limit for each message buffer: this one, a link's, and the one for messages that wait for earlier writes.
     public static let messageBytesMax = 32 << 20
@@ -56,9 +56,11 @@ public final class PeerInterest: Sendable {
 
     // MARK: event loop side
 
-    func begin(_ topic: Topic, nowMilliseconds: Int64 = 0) { count(topic.abridged, 1, nowMilliseconds) }
+    public init() {}
 
-    func end(_ topic: Topic) { count(topic.abridged, -1, 0) }
+    public func begin(_ topic: Topic, nowMilliseconds: Int64 = 0) { count(topic.abridged, 1, nowMilliseconds) }
+
+    public func end(_ topic: Topic) { count(topic.abridged, -1, 0) }
 
     private func count(_ topic: Topic, _ change: Int, _ nowMilliseconds: Int64) {
         state.withLock { state in

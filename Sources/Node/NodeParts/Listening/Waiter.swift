@@ -1,7 +1,6 @@
 /// A blocked client, with all that another thread needs to run its command. Its loop still owns the session and reply.
 import A2Base
 import A2CRDT
-import A2Keyspace
 import Synchronization
 
 public struct WaitedKey: Hashable, Comparable, Sendable {

@@ -11,7 +11,6 @@
 ///     removed:NAME       for each secret that the machine of a removed node has, the digest of its rotation then
 import A2Base
 import A2CRDT
-import A2Keyspace
 import A2Options
 import A2PeerWire
 
@@ -89,26 +88,6 @@ public struct ClusterRecords: Equatable, Sendable {
         let digits = String(field.drop { $0 != ":" }.dropFirst())
         guard !records.nodeKeys.entries.isEmpty, PublicKey(text: digits)?.text == digits else { return "no such field" }
         return 1...255 ~= value.utf8.count && value.utf8.allSatisfy { $0 >= 0x20 } ? nil : "a key needs a node's name"
-    }
-
-    /// `hash` is the stored hash, whose partition must be locked.
-    public init(reading hash: KeyHandle) {
-        var fields: [String: String] = [:]
-        hash.peekCollection()?.forEach { field in field.withBytes { fields[field.name.string] = $0.string } }
-        self.fields = fields
-    }
-
-    /// Writes these fields into the stored hash, and deletes those that are empty here.
-    public func write(to hash: KeyHandle) {
-        for (name, value) in fields.sorted(by: { $0.key < $1.key }) {
-            name.withBytes { name in
-                guard !value.isEmpty else {
-                    _ = hash.makeCollection(.hash)?.remove(name)
-                    return
-                }
-                value.withBytes { hash.makeCollection(.hash)?.elementToChange(name).set(.bytes($0)) }
-            }
-        }
     }
 }
 

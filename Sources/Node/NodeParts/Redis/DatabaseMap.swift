@@ -41,5 +41,5 @@ public struct DatabaseMap: Equatable, Sendable {
         return map
     }
 
-    var targetMask: UInt32 { isWhole ? .max : targetsBySource.values.reduce(0) { $0 | 1 << $1 } }
+    public var targetMask: UInt32 { isWhole ? .max : targetsBySource.values.reduce(0) { $0 | 1 << $1 } }
 }

@@ -63,7 +63,7 @@ public struct MigrationState: Equatable, Sendable {
     /// The keyspaces that the switch creates.
     public var keyspaces: [KeyspaceDefinition] { (formerKeyspaces + wantedKeyspaces).outermost }
 
-    var encoded: [UInt8] {
+    public var encoded: [UInt8] {
         var bytes = ByteBuffer()
         for word in [phase.rawValue, proposals.rawValue] { bytes.appendCounted(Array(word.utf8)) }
         bytes.append(littleEndian: step)
@@ -72,7 +72,7 @@ public struct MigrationState: Equatable, Sendable {
         return bytes.array
     }
 
-    init?(decoding bytes: ByteView) {
+    public init?(decoding bytes: ByteView) {
         var reader = ByteReader(bytes)
         guard let phase = Phase(rawValue: reader.lengthPrefixed().string) else { return nil }
         self.phase = phase
@@ -105,7 +105,7 @@ public struct MigrationVote: Equatable, Sendable {
 
     public init() {}
 
-    var encoded: [UInt8] {
+    public var encoded: [UInt8] {
         var bytes = ByteBuffer()
         bytes.append(littleEndian: step)
         bytes.appendCounted(members)
@@ -114,7 +114,7 @@ public struct MigrationVote: Equatable, Sendable {
         return bytes.array
     }
 
-    init?(decoding bytes: ByteView) {
+    public init?(decoding bytes: ByteView) {
         var reader = ByteReader(bytes)
         step = reader.littleEndian(UInt64.self)
         members = reader.lengthPrefixed().array
@@ -178,12 +178,6 @@ public struct MigrationOutcome: Sendable {
     public var warnings: [String] = []
 
     public init() {}
-}
-
-extension Node {
-    /// The longest pause of a switch. Held commands fail after strong-timeout, whose last quarter is kept for undoing
-    /// the switch.
-    public var switchPauseMillisecondsMax: Int64 { cluster.keyspaces.timeoutMilliseconds * 3 / 4 }
 }
 
 /// A migration as one event loop sees it.

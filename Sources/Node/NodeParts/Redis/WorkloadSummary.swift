@@ -66,7 +66,7 @@ public struct WorkloadSummary: Sendable {
 
     /// The length of the prefix by which keys are grouped. It ends with a separator before the first word that looks like
     /// an id, and at the second colon after a letter at the latest. A name without separators counts up to its first digit.
-    static func stemLength(of key: ByteView) -> Int {
+    public static func stemLength(of key: ByteView) -> Int {
         var length = 0
         var wordStart = 0
         var digitCount = 0

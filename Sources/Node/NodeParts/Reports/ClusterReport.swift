@@ -94,7 +94,7 @@ public struct ClusterReport: Sendable {
             return !isStalled || isUnsteady && entrance?.readyUnixMilliseconds != 0 ? entrance : nil
         }
 
-        var isUnsteady: Bool { fitness?.own.impairment == .unsteady }
+        public var isUnsteady: Bool { fitness?.own.impairment == .unsteady }
 
         public var isStalled: Bool { health == "stalled" }
 

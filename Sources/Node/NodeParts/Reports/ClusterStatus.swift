@@ -20,6 +20,8 @@ public struct ClusterStatus: ~Copyable, Sendable {
     /// Rises at least twice a second while the log works; 0 without a log.
     public let logStepCount = Atomic<UInt64>(0)
 
+    public init() {}
+
     public func withLock<Result: Sendable>(_ body: (inout ClusterReport) -> Result) -> Result {
         report.withLock { body(&$0) }
     }
@@ -42,7 +44,7 @@ public struct ClusterStatus: ~Copyable, Sendable {
 
     /// Whether the replica may still write: false once it has departed or been superseded. True for a replica that the
     /// report does not list, which may have joined since.
-    func mayStillWrite(_ replica: Replica) -> Bool {
+    public func mayStillWrite(_ replica: Replica) -> Bool {
         report.withLock { $0.peers.first { $0.replica == replica }?.isPresent ?? true }
     }
 }

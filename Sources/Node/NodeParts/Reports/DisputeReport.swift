@@ -1,5 +1,5 @@
 /// The keys that anti-entropy cannot repair, because their copies have equal stamps and no value has a majority.
-import A2Keyspace
+import A2CRDT
 
 public struct DisputeReport: Equatable, Sendable {
     public struct Difference: Equatable, Sendable {

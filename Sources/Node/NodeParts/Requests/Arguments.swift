@@ -1,6 +1,5 @@
 /// The arguments of one call: views into the connection's query buffer, or into a queued command.
 import A2Base
-import A2Keyspace
 import A2RESP
 
 public struct Arguments {
@@ -35,17 +34,11 @@ public struct Arguments {
         return blocks[Int(range.block)].view
     }
 
-    /// The argument as a value to store. A large argument already has its own block, which is retained for the value
-    /// instead of being copied.
+    /// The block of a large argument; nil for one that has none.
     @inlinable @inline(__always)
-    public func value(_ index: Int) -> NewValue {
+    public func block(_ index: Int) -> CountedBlock? {
         let range = ranges[index]
-        if range.block >= 0 {
-            let block = blocks[Int(range.block)]
-            block.retain()
-            return .block(block)
-        }
-        return .bytes(self[index])
+        return range.block >= 0 ? blocks[Int(range.block)] : nil
     }
 
     /// The same arguments without the first `length`.

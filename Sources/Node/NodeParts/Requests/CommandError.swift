@@ -1,6 +1,5 @@
 /// An error reply thrown by a handler. The text matches Redis' where Redis has the same error.
 import A2Base
-import A2Keyspace
 
 public enum CommandError: Error {
     case fixed(StaticString)
@@ -97,16 +96,6 @@ public enum CommandError: Error {
                 ("OOM the command needs about \(String(humanBytes: neededBytes)) of working memory, and memory-limit "
                     + "leaves \(String(humanBytes: max(freeBytes, 0))): work on fewer elements at a time, or raise "
                     + "that limit").utf8)
-        }
-    }
-}
-
-extension CommandError {
-    public init(_ failure: IncrementFailure) {
-        switch failure {
-        case .wrongType: self = .wrongType
-        case .notANumber: self = .notInteger
-        case .overflow: self = .overflow
         }
     }
 }

@@ -3,7 +3,6 @@
 /// The arity and key checks, ACL rules, COMMAND, console completion and a2-commands(7) are derived from it. The rows in
 /// the module Commands define the specs.
 import A2Base
-import A2Keyspace
 
 public struct CommandFlags: OptionSet, Sendable {
     public let rawValue: UInt64

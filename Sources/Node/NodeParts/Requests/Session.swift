@@ -1,7 +1,6 @@
 /// Per-client state that persists between commands.
 import A2Base
 import A2Consensus
-import A2Keyspace
 
 public struct Session: ~Copyable {
     public let id: UInt64
@@ -94,12 +93,11 @@ public struct Session: ~Copyable {
         isUnusual = !isAuthenticated
     }
 
-    /// Logs the session in as the default user, and clears its tokens and credentials. Called for a new connection, and
-    /// after RESET.
-    public mutating func begin(on node: Node) {
+    /// Logs the session in as the default user `standard`, and clears its tokens and credentials.
+    public mutating func begin(as standard: User) {
         tokens = TokenSession()
         sourcePassword = []
-        user = node.users.standard
+        user = standard
         isAuthenticated = user.admitsAll
         credential = .none
         refreshNeedsSlowPath()
@@ -146,13 +144,4 @@ public struct Session: ~Copyable {
     public var isLocal: Bool {
         address.starts(with: "127.".utf8) || address.starts(with: "[::1]:".utf8) || address.starts(with: "/".utf8)
     }
-}
-
-extension PartitionArray {
-    /// The partitions of this array that hold the keys of the partitions `named`. A strong keyspace has all keys in
-    /// partition 0.
-    @inline(__always)
-    public func holding(_ named: PartitionSet) -> PartitionSet { isSingle ? PartitionSet(0) : named }
-
-    public func index(of key: WaitedKey) -> Int { isSingle ? 0 : key.partition }
 }

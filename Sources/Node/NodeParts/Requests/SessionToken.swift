@@ -5,14 +5,13 @@
 ///     token = 1 cluster(8) count (partition(1) stamp(8)) … count stamp(8) … count (keyspace(8) index) …      in URL-safe Base64
 import A2Base
 import A2Consensus
-import A2Keyspace
 
 public struct SessionToken: Sendable {
     /// For each partition, the stamps of the writes that the client has to see.
-    private var writes: [Int: VersionVector] = [:]
+    public private(set) var writes: [Int: VersionVector] = [:]
     /// The writes that did not fit into `writes`. Each stamp stands for all earlier writes of its replica, in any
     /// partition. Only a heartbeat can confirm that a node has them, so waiting for them takes longer.
-    private var folded = VersionVector()
+    public private(set) var folded = VersionVector()
     /// For each strong keyspace, the index in its log that a read has to have reached.
     public private(set) var indexes: [KeyspaceID: Int] = [:]
 
@@ -51,13 +50,6 @@ public struct SessionToken: Sendable {
         writes.flatMap { partition, versions in versions.stamps.map { (partition, $0) } }.sorted {
             ($0.1, $0.0) < ($1.1, $1.0)
         }
-    }
-
-    /// Whether this node's copy of the partition has all writes that the token demands of it. The partition must be
-    /// locked.
-    public func isCovered(by partition: UnsafeMutablePointer<Partition>) -> Bool {
-        folded.stamps.allSatisfy { partition.pointee.causal.isBehindFence($0) }
-            && writes[partition.pointee.index]?.stamps.allSatisfy { partition.pointee.causal.hasPassed($0) } != false
     }
 
     public func text(cluster: UInt64) -> [UInt8] {

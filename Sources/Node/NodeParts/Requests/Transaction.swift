@@ -1,6 +1,5 @@
 /// The commands queued between MULTI and EXEC, their bytes kept in one buffer.
 import A2Base
-import A2Keyspace
 import A2RESP
 
 public final class Transaction {
@@ -69,9 +68,11 @@ public final class Transaction {
         flags.formUnion(command.pointee.flags)
         let first = ranges.count
         for index in 0..<arguments.count {
-            switch arguments.value(index) {
-            case .bytes(let view): keep(view)
-            case .block(let block): keep(block)
+            if let block = arguments.block(index) {
+                block.retain()
+                keep(block)
+            } else {
+                keep(arguments[index])
             }
         }
         queue.append(Queued(command: command, firstRange: first, count: arguments.count))

@@ -40,7 +40,7 @@ public final class RoutingStatus: Sendable {
 
     /// Records the loop's version, and passes the lowest version of all loops to `store`. That call runs under the
     /// lock, so that an older minimum cannot overwrite a newer one.
-    fileprivate func noteAdopted(_ version: UInt64, byLoop loop: Int, store: (UInt64) -> Void) {
+    public func noteAdopted(_ version: UInt64, byLoop loop: Int, store: (UInt64) -> Void) {
         state.withLock { state in
             state.adoptedVersions[loop] = version
             store(state.adoptedVersions.values.min() ?? version)
@@ -67,19 +67,9 @@ public final class RoutingStatus: Sendable {
         }
     }
 
-    func adopt(_ settings: Settings) {
+    public func adopt(_ settings: Settings) {
         redirectsClients.store(settings.flag(.redirect), ordering: .relaxed)
         isClusterEnabled.store(settings.flag(.clusterEnabled), ordering: .relaxed)
-    }
-}
-
-extension Node {
-    /// Records that the loop no longer runs commands admitted under a `HoldingRegistry.version` before this one. Once
-    /// all loops have done so, the partitions that had stopped taking clients by then may be dropped.
-    public func noteRouting(by version: UInt64, onLoop loop: Int) {
-        cluster.routing.noteAdopted(version, byLoop: loop) {
-            cluster.holdings.adoptedVersion.store($0, ordering: .releasing)
-        }
     }
 }
 

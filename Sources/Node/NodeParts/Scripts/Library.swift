@@ -1,6 +1,5 @@
 /// Function libraries: their source texts and the functions they register.
 import A2Base
-import A2Keyspace
 import A2RDB
 
 /// A text whose first line is `#!lua name=…`.

@@ -4,7 +4,6 @@
 /// once, without a partition lock if possible, and a thread loads it only to call one of its functions. A library that
 /// fails on this node stays stored and replicated, and affects only its own functions.
 import A2Base
-import A2Keyspace
 import Synchronization
 
 public final class LibraryCatalog: Sendable {
@@ -93,32 +92,25 @@ public final class LibraryCatalog: Sendable {
         }
     }
 
-    /// Reads the stale libraries from the stored hash without running them. The caller locks its partition. `examined`
-    /// are libraries that the caller has just run and stored, so that they need no second examination.
-    public func update(from stored: CollectionHandle?, examined: [Library], loadedScripts: Int, generation: UInt64) {
+    /// Replaces the stale libraries. `read` gets their fields, or nil for all, and visits those that are stored.
+    public func update(
+        examined: [Library], loadedScripts: Int, generation: UInt64,
+        read: (_ fields: [String]?, _ visit: (_ field: String, Stamp, _ text: ByteView) -> Void) -> Void
+    ) {
         let examined = Dictionary(examined.map { ($0.source.field, $0) }) { _, last in last }
         let staleFields = contents.withLock { exchange(&$0.staleFields, with: []) }
         var removed = staleFields ?? contents.withLock { Set($0.libraries.keys) }
         var changed: [Library] = []
-        func read(_ element: CollectionElement) {
+        read(staleFields?.sorted()) { field, stamp, text in
             countVisit()
-            let field = element.name.string
-            let stamp = stored?.stamp(of: element) ?? .zero
-            element.withBytes { text in
-                let known = library(field).flatMap { known in known.source.text.withView { $0 == text } ? known : nil }
-                guard var library = examined[field] ?? known ?? (try? LibraryText(text)).map(makeLibrary),
-                    library.source.field == field
-                else { return }
-                removed.remove(field)
-                if library.id == known?.id, library.stamp == stamp { return }
-                library.stamp = stamp
-                changed.append(library)
-            }
-        }
-        if let staleFields {
-            for field in staleFields.sorted() { field.withBytes { stored?.visit(named: $0, read) } }
-        } else {
-            stored?.forEach(read)
+            let known = library(field).flatMap { known in known.source.text.withView { $0 == text } ? known : nil }
+            guard var library = examined[field] ?? known ?? (try? LibraryText(text)).map(makeLibrary),
+                library.source.field == field
+            else { return }
+            removed.remove(field)
+            if library.id == known?.id, library.stamp == stamp { return }
+            library.stamp = stamp
+            changed.append(library)
         }
         changed.sort { $0.precedes($1) }
         contents.withLock { [removed, changed] contents in

@@ -2,7 +2,6 @@
 import A2Base
 import A2CRDT
 import A2Consensus
-import A2Keyspace
 import A2Options
 import Synchronization
 
@@ -82,7 +81,9 @@ public final class ScriptStore: Sendable {
     private static let bytesMax = 16 << 20
     private static let bytesPerScript = 200
 
-    func adopt(_ settings: Settings, _ rate: TickRate) {
+    public init() {}
+
+    public func adopt(_ settings: Settings, _ rate: TickRate) {
         let onLoop = settings.integer(.busyReplyThreshold)
         let inTotal = settings.integer(.scriptTimeLimit)
         busyThreshold.store(Int64(min(onLoop, 1 << 40)), ordering: .relaxed)

@@ -1,6 +1,5 @@
 /// Estimates the most used keys of the last seconds by sampling, independently of the eviction policy.
 import A2Base
-import A2Keyspace
 
 /// Selects which commands of a thread are sampled: all at low load, and about a thousand a second at any higher load.
 public struct SamplePace {
@@ -119,8 +118,8 @@ public final class HotKeys: Sendable {
 
     @inline(never)
     public func sample(
-        _ command: CommandSpec.Reference, arguments: Arguments, database: Int, partitions: PartitionArray,
-        pace: inout SamplePace
+        _ command: CommandSpec.Reference, arguments: Arguments, database: Int, pace: inout SamplePace,
+        hash: (ByteView) -> UInt64
     ) {
         let (weight, lot) = pace.take()
         // Skip subcommands and administrative commands, most of which only inspect a key, as MEMORY USAGE and A2.META
@@ -140,7 +139,7 @@ public final class HotKeys: Sendable {
         let name = arguments[place]
         let uses = weight * keyCount
         let sample = Slot(
-            hash: partitions[0].pointee.hash(of: name), database: database,
+            hash: hash(name), database: database,
             nameBytes: min(name.count, Self.nameBytesMax), uses: uses,
             writes: command.pointee.flags.contains(.write) ? uses : 0, lead: uses)
         tallies.withLock { $0.current.add(name, sample) }

@@ -1,6 +1,5 @@
 /// A session of HOTKEYS: the keys that cost the most time and traffic between START and STOP.
 import A2Base
-import A2Keyspace
 
 public struct KeyProfile: Sendable {
     public struct Cost: Sendable {

@@ -7,6 +7,10 @@ import Synchronization
 public struct TickRate: Sendable {
     let nanosecondsPerTick: Double
 
+    public init(nanosecondsPerTick: Double) {
+        self.nanosecondsPerTick = nanosecondsPerTick
+    }
+
     public func microseconds(_ ticks: UInt64) -> UInt64 { UInt64(Double(ticks) * nanosecondsPerTick / 1000) }
 
     /// Converts a threshold to ticks. The result is one tick less, because thresholds are compared with `>`, and a
@@ -36,7 +40,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
     /// The rows of the commands that applications send, as opposed to those of consoles and exporters.
     private let applicationRows: [Int]
 
-    init(_ loops: [LoopStatistics], _ tickRate: TickRate, _ commands: CommandTable) {
+    public init(_ loops: [LoopStatistics], _ tickRate: TickRate, _ commands: CommandTable) {
         applicationRows = commands.commands.flatMap { [$0] + $0.subcommands }.filter {
             $0.flags.contains(.ofApplications)
         }.map(\.index)
@@ -49,7 +53,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
 
     public func add(_ thread: LoopStatistics) { threads.withLock { $0.append(thread) } }
 
-    func adopt(_ settings: Settings) {
+    public func adopt(_ settings: Settings) {
         let slower = settings.integer(.slowlogLogSlowerThan)
         let lengthMax = settings.integer(.slowlogMaxLen)
         let logged = slower < 0 || lengthMax == 0 ? UInt64.max : tickRate.ticks(microseconds: slower)
@@ -71,7 +75,7 @@ public struct NodeStatistics: ~Copyable, Sendable {
 
     // MARK: Recording
 
-    func sample(
+    public func sample(
         usedBytes: Int, _ cluster: borrowing ClusterStatus, _ process: ProcessInterface, nowMilliseconds now: Int64
     ) {
         let traffic = process.traffic()

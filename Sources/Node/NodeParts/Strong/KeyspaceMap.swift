@@ -25,7 +25,7 @@ extension KeyspaceID {
 
 extension Array {
     /// The number of elements that satisfy `isBefore`, all of which have to come first.
-    func countLeading(where isBefore: (Element) -> Bool) -> Int {
+    public func countLeading(where isBefore: (Element) -> Bool) -> Int {
         indices.firstSorted { !isBefore(self[$0]) }
     }
 }

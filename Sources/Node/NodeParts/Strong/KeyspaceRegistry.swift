@@ -64,7 +64,7 @@ public struct KeyspaceRegistry: ~Copyable, Sendable {
     private let heardCounts = Guarded<[KeyspaceID: (index: Int, keys: Int)]>([:])
     /// Set once the node has opened all its keyspaces and caught up with them. It stays set, so that a keyspace created
     /// later does not make the node unready.
-    fileprivate let hasStarted = Atomic<Bool>(false)
+    public let hasStarted = Atomic<Bool>(false)
     public let noQuorumErrors = Atomic<Int>(0)
     public let uncertainErrors = Atomic<Int>(0)
     public let retries = Atomic<Int>(0)
@@ -87,7 +87,7 @@ public struct KeyspaceRegistry: ~Copyable, Sendable {
     /// The hard limit of client-output-buffer-limit for normal clients; 0 for none.
     public var replyBytesMax: Int { replyLimit.load(ordering: .relaxed) }
 
-    func adopt(_ settings: Settings) {
+    public func adopt(_ settings: Settings) {
         replyLimit.store(settings.outputLimits.normal.hardBytes, ordering: .relaxed)
         timeout.store(Int64(settings.integer(.strongTimeout)), ordering: .relaxed)
         electionTimeout.store(Int64(settings.integer(.strongElectionTimeout)), ordering: .relaxed)
@@ -137,48 +137,10 @@ public struct KeyspaceRegistry: ~Copyable, Sendable {
         heardCounts.withLock { if index >= ($0[id]?.index ?? 0) { $0[id] = (index, keys) } }
     }
 
-    fileprivate func summary(of id: KeyspaceID, _ status: KeyspaceStatus?) -> KeyspaceSummary {
+    public func summary(of id: KeyspaceID, _ status: KeyspaceStatus?) -> KeyspaceSummary {
         var summary = (status?.summary ?? []).withView(KeyspaceSummary.init(decoding:))
         if let heard = heardCounts.withLock({ $0[id] }), heard.index > summary.index { summary.keys = heard.keys }
         return summary
-    }
-}
-
-extension Node {
-    /// Whether the option skip-keyspace names this keyspace.
-    public func skips(_ keyspace: KeyspaceCatalog.Entry) -> Bool {
-        settings.list(.skipKeyspace).contains { $0 == keyspace.definition?.name }
-    }
-
-    /// For each open keyspace of the catalog, its status, or nil until this process has opened its folder.
-    public var statusesOfOpenKeyspaces: [KeyspaceStatus?] {
-        let open = cluster.keyspaces.contents.catalog.entries.filter {
-            $0.isOpen && $0.isLive && $0.firstVoters != nil && !skips($0)
-        }
-        guard !open.isEmpty else { return [] }
-        let statuses = process.keyspaceStatuses()
-        return open.map { entry in
-            statuses.dropFirst(statuses.countLeading { $0.keyspace < entry.id }).first.flatMap {
-                $0.keyspace == entry.id ? $0 : nil
-            }
-        }
-    }
-
-    /// Why the node is not ready because of its strong keyspaces; nil if it is. Readiness must wait for them, because
-    /// an operator stops the next voter as soon as this node is ready, and the quorum may then depend on this node.
-    /// `hasCatalog` is false while the catalog may still lack keyspaces.
-    func keyspaceObstacle(hasCatalog: Bool) -> String? {
-        if cluster.keyspaces.hasStarted.load(ordering: .relaxed) { return nil }
-        let statuses = statusesOfOpenKeyspaces
-        // A full disk can keep a folder from opening, and has a finding of its own.
-        if statuses.contains(where: { $0 == nil }) {
-            return diskGate == nil ? "LOADING This node is opening its strong keyspaces; see A2.KEYSPACE LIST" : nil
-        }
-        if statuses.contains(where: { $0?.isCatchingUp == true }) {
-            return "LOADING This node is catching up with its strong keyspaces; see A2.KEYSPACE LIST"
-        }
-        if hasCatalog { cluster.keyspaces.hasStarted.store(true, ordering: .relaxed) }
-        return nil
     }
 }
 
@@ -192,18 +154,10 @@ public struct KeyspaceReport: Sendable {
     /// The conversion that is under way.
     public let conversion: ConversionOrder?
 
-    /// The reports of all keyspaces, sorted by name. `includesAdopting` adds those whose keys are still CRDT keys here.
-    public static func all(on node: Node, includesAdopting: Bool = false) -> [KeyspaceReport] {
-        if node.cluster.keyspaces.generation == 0 { return [] }
-        let statuses = node.process.keyspaceStatuses()
-        let contents = node.cluster.keyspaces.contents
-        let keyspaces = contents.map.keyspaces + (includesAdopting ? contents.adopting : [])
-        return keyspaces.sorted { $0.definition.name < $1.definition.name }.map { keyspace in
-            let place = statuses.countLeading { $0.keyspace < keyspace.id }
-            let status = statuses[place...].first.flatMap { $0.keyspace == keyspace.id ? $0 : nil }
-            return KeyspaceReport(
-                keyspace: keyspace, status: status, summary: node.cluster.keyspaces.summary(of: keyspace.id, status),
-                conversion: contents.catalog[keyspace.id].flatMap { $0.isConverting ? $0.order : nil })
-        }
+    public init(keyspace: Keyspace, status: KeyspaceStatus?, summary: KeyspaceSummary, conversion: ConversionOrder?) {
+        self.keyspace = keyspace
+        self.status = status
+        self.summary = summary
+        self.conversion = conversion
     }
 }

@@ -7,18 +7,6 @@ import A2Base
 import A2CRDT
 import A2Keyspace
 
-/// The transfer that a client has asked for with REPLCONF and SYNC or PSYNC.
-public struct SyncRequest: Sendable {
-    public enum Scope: Sendable { case stream, dump, functions }
-
-    public var scope = Scope.stream
-    public var listeningPort: UInt16 = 0
-    /// PSYNC: the replica expects a replication id, and acknowledges offsets.
-    public var hasOffsets = false
-
-    public init() {}
-}
-
 public struct KeyChange: Sendable {
     /// The type of the collection if only its `elements`, and perhaps its deadline, have changed. Nil if the whole key
     /// has to be sent.

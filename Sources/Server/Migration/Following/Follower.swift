@@ -14,35 +14,13 @@ import A2PeerWire
 import A2RESPClient
 import Synchronization
 
-enum FollowFailure: Error, CustomStringConvertible {
-    /// Connecting again may help.
-    case link(String)
-    /// The operator has to act.
-    case stop(String)
-    case cancelled
-
-    var description: String {
-        switch self {
-        case .link(let reason), .stop(let reason): reason
-        case .cancelled: "another command has replaced the order"
-        }
-    }
-
-    /// The advice in error messages that tells the operator how to resume a follower that has stopped.
-    static let remedy = "Remove the cause, then repeat REPLICAOF with FORCE, or a2 migrate with --force"
-
-    static func linking<Value, Failure: Error>(_ body: () throws(Failure) -> Value) throws(FollowFailure) -> Value {
-        do { return try body() } catch { throw .link("\(error)") }
-    }
-}
-
 public enum Follower {
     /// The stack size of a shard's thread. It is large because Lua runs on that thread when the source loads a
     /// function.
     private static let stackBytes = 16 << 20
 
     public static func start(_ host: MigrationHost, wakeUp: WakeUp) throws(SystemError) {
-        let login = SourceLogin(host)
+        let login = SourceLogin(host.node)
         login.restore()
         _ = try Thread.start(name: "a2-follower") {
             obeyOption(host)

@@ -5,7 +5,7 @@ import A2OS
 import A2RESP
 import A2RESPClient
 
-final class SourceLink {
+public final class SourceLink {
     let primary: SourcePrimary
     let endpoint: Endpoint
     /// Why the link is closed; nil while it is usable.
@@ -24,7 +24,7 @@ final class SourceLink {
     private var replyBytes = 0
 
     static let clientName = "a2-forward"
-    static let keepAliveSeconds = 10
+    public static let keepAliveSeconds = 10
 
     init(to primary: SourcePrimary, on node: Node) {
         self.primary = primary

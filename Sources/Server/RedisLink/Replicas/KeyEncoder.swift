@@ -10,12 +10,12 @@ import A2NodeState
 import A2OS
 import A2RDB
 
-final class KeyEncoder {
-    let commands = ReplicaCommands()
+public final class KeyEncoder {
+    public let commands = ReplicaCommands()
     /// A collection is sent whole if the receiver's copy expires within this time, because that copy may be gone when
     /// the changed elements arrive.
-    var expiryMarginMilliseconds: Int64 = 0
-    private(set) var hasDumpedFieldDeadlines = false
+    public var expiryMarginMilliseconds: Int64 = 0
+    public private(set) var hasDumpedFieldDeadlines = false
     private let node: Node
     private var layout = RDBLayout()
     private var value = ByteBuffer(capacity: 4096)
@@ -24,15 +24,15 @@ final class KeyEncoder {
 
     private static let largeCountMin = KeyCopy.smallCountMax + 1
 
-    init(_ node: Node) { self.node = node }
+    public init(_ node: Node) { self.node = node }
 
     /// Whether a large collection was sent whole since the last call.
-    func takeHasReadLargeKey() -> Bool { exchange(&hasReadLargeKey, with: false) }
+    public func takeHasReadLargeKey() -> Bool { exchange(&hasReadLargeKey, with: false) }
 
     /// Appends the key to a dump. A replica gets the deadlines of fields as commands afterwards, because Redis and
     /// Valkey store them in different formats, and older releases in none. With `isFinal` no commands follow, so the
     /// dump itself has to hold them.
-    func dump(_ fed: FedKey, isFinal: Bool, to output: inout ByteBuffer) {
+    public func dump(_ fed: FedKey, isFinal: Bool, to output: inout ByteBuffer) {
         let key = fed.key
         let handle = fed.handle
         guard handle.exists else { return }
@@ -49,7 +49,7 @@ final class KeyEncoder {
         if !isFinal { remember(key, handle) }
     }
 
-    func send(_ fed: FedKey) {
+    public func send(_ fed: FedKey) {
         if fed.changedElements.map({ sendElements($0, fed.key, fed.handle) }) != true { sendWhole(fed.key, fed.handle) }
         remember(fed.key, fed.handle)
     }
@@ -125,7 +125,7 @@ extension ReplicaCommands {
 }
 
 extension CollectionHandle {
-    func appendRDBValue(withFieldDeadlines: Bool, to output: inout ByteBuffer) {
+    public func appendRDBValue(withFieldDeadlines: Bool, to output: inout ByteBuffer) {
         if withFieldDeadlines, hasFieldDeadlines { return RDBCollectionForm.append(fieldsOf: self, to: &output) }
         RDBCollectionForm.append(type, parts: partCount, to: &output) { forEachPart($0) }
     }

@@ -4,19 +4,19 @@ import A2NodeState
 import A2RESP
 import A2RESPClient
 
-final class ReplicaCommands {
-    var bytes = ByteBuffer(capacity: 64 << 10)
-    var databases = DatabaseMap.whole
+public final class ReplicaCommands {
+    public var bytes = ByteBuffer(capacity: 64 << 10)
+    public var databases = DatabaseMap.whole
     private var database = -1
     private var commandCount = 0
 
     /// Removes and returns the commands since the last call, with their number, for a receiver that replies to each.
-    func take() -> (bytes: [UInt8], count: Int) {
+    public func take() -> (bytes: [UInt8], count: Int) {
         defer { bytes.removeAll() }
         return (bytes.array, exchange(&commandCount, with: 0))
     }
 
-    func select(_ database: Int) {
+    public func select(_ database: Int) {
         if database == self.database { return }
         self.database = database
         append("SELECT", Array("\(databases.source(of: database) ?? database)".utf8))
@@ -41,12 +41,12 @@ final class ReplicaCommands {
 
     func add(words: some Sequence<String>) { for word in words { word.withBytes(add) } }
 
-    func append(words: [[UInt8]]) {
+    public func append(words: [[UInt8]]) {
         commandCount += 1
         bytes.append(request: words)
     }
 
-    func append(_ name: StaticString, _ arguments: [UInt8]..., then words: [String] = []) {
+    public func append(_ name: StaticString, _ arguments: [UInt8]..., then words: [String] = []) {
         begin(name, count: arguments.count + words.count)
         for argument in arguments { argument.withView(add) }
         add(words: words)

@@ -4,33 +4,35 @@ import A2OS
 import A2RESP
 import A2TLS
 
-struct ReplicaFailure: Error, CustomStringConvertible {
-    let reason: String
+public struct ReplicaFailure: Error, CustomStringConvertible {
+    public let reason: String
 
-    var description: String { reason }
+    public var description: String { reason }
 
-    init(_ reason: String) { self.reason = reason }
+    public init(_ reason: String) { self.reason = reason }
 
-    static func wrapping<Value, Failure: Error>(_ body: () throws(Failure) -> Value) throws(ReplicaFailure) -> Value {
+    public static func wrapping<Value, Failure: Error>(_ body: () throws(Failure) -> Value) throws(ReplicaFailure)
+        -> Value
+    {
         do { return try body() } catch { throw ReplicaFailure("\(error)") }
     }
 }
 
 /// An event loop creates the link, and from then on only the replica's thread uses it.
-final class ReplicaLink: @unchecked Sendable {
+public final class ReplicaLink: @unchecked Sendable {
     private let socket: Int32
     private let tls: TLSStream?
-    let client: ReplicationClient
+    public let client: ReplicationClient
     private var input = ByteBuffer(capacity: 1024)
     private var parser = RequestParser()
     private var arguments = ArgumentList(capacity: 16)
-    private(set) var acknowledgedOffset: Int64 = 0
+    public private(set) var acknowledgedOffset: Int64 = 0
 
     /// Redis' default for repl-timeout.
     private static let silenceSecondsMax: Int64 = 60
     private static let inputBytesMax = 16 << 10
 
-    init(_ socket: Int32, _ tls: TLSStream?, _ client: ReplicationClient) {
+    public init(_ socket: Int32, _ tls: TLSStream?, _ client: ReplicationClient) {
         self.socket = socket
         self.tls = tls
         self.client = client
@@ -41,17 +43,17 @@ final class ReplicaLink: @unchecked Sendable {
         Socket.close(socket)
     }
 
-    var silentSeconds: Int64 { client.silentMilliseconds / 1000 }
+    public var silentSeconds: Int64 { client.silentMilliseconds / 1000 }
 
     private func requireNotKilled() throws(ReplicaFailure) {
         if client.isKilled { throw ReplicaFailure("CLIENT KILL has named it") }
     }
 
-    func send(_ text: String) throws(ReplicaFailure) {
+    public func send(_ text: String) throws(ReplicaFailure) {
         try Array(text.utf8).withView { (bytes) throws(ReplicaFailure) in try send(bytes) }
     }
 
-    func send(_ bytes: ByteView) throws(ReplicaFailure) {
+    public func send(_ bytes: ByteView) throws(ReplicaFailure) {
         var rest = bytes
         var lastProgress = SystemClock.monotonicTime
         while !rest.isEmpty {
@@ -73,7 +75,7 @@ final class ReplicaLink: @unchecked Sendable {
         }
     }
 
-    func receive(expectsOffsets: Bool) throws(ReplicaFailure) {
+    public func receive(expectsOffsets: Bool) throws(ReplicaFailure) {
         try requireNotKilled()
         input.reserve(1024)
         let count =
@@ -99,7 +101,7 @@ final class ReplicaLink: @unchecked Sendable {
 
     /// Waits up to a minute for the other end to close. Closing a socket with unread input would reset the connection,
     /// and the end of the dump could be lost.
-    func awaitClose() {
+    public func awaitClose() {
         let end = SystemClock.monotonicTime + Self.silenceSecondsMax * 1000
         while SystemClock.monotonicTime < end, (try? receive(expectsOffsets: false)) != nil {
             _ = Readiness.wait(socket, timeoutMilliseconds: 1000)

@@ -7,38 +7,42 @@ import A2Keyspace
 import A2NodeState
 import A2RESP
 
-struct CommandBatch {
-    struct Entry {
+public struct CommandBatch {
+    public struct Entry {
         fileprivate let firstRange: Int
         fileprivate let count: Int
         /// The offset in the input after the command.
-        let end: Int
+        public let end: Int
         /// Whether no MULTI is open after this command, so that a batch may end here.
-        let isBoundary: Bool
+        public let isBoundary: Bool
         /// Set for a command that KeyDB has wrapped.
-        let replay: Replay?
+        public let replay: Replay?
     }
 
     /// An active replica of KeyDB sends `RREPLAY origin command database time`, twice nested for a write of its peer.
-    struct Replay {
-        let database: Int
-        let unixMilliseconds: Int64
+    public struct Replay {
+        public let database: Int
+        public let unixMilliseconds: Int64
     }
 
     private enum Stop: Error { case incomplete, malformed }
 
-    private(set) var entries: [Entry] = []
+    public private(set) var entries: [Entry] = []
     private var ranges: [ArgumentRange] = []
 
     /// These constants limit how long a batch keeps readers waiting.
     static let commandsMax = 512
     private static let bytesMax = 256 << 10
     /// The largest transaction. It is limited because the offsets of arguments have 32 bits.
-    static let transactionBytesMax = 1 << 30
+    public static let transactionBytesMax = 1 << 30
+
+    public init(entries: [Entry] = []) {
+        self.entries = entries
+    }
 
     /// Parses the next commands into `entries`. Returns false if the input is damaged before the first boundary. If it
     /// returns true with no entries, more input is needed.
-    mutating func parse(_ input: ByteView) -> Bool {
+    public mutating func parse(_ input: ByteView) -> Bool {
         entries.removeAll(keepingCapacity: true)
         ranges.removeAll(keepingCapacity: ranges.capacity < 1 << 16)
         let input = input.slice(0, min(input.count, Int(Int32.max)))
@@ -120,7 +124,7 @@ struct CommandBatch {
 
     /// Visits the first `count` commands, and stops when `body` returns false. `input` must begin with the bytes that
     /// were parsed.
-    func forEach(in input: ByteView, count: Int, _ body: (Entry, Arguments) -> Bool) {
+    public func forEach(in input: ByteView, count: Int, _ body: (Entry, Arguments) -> Bool) {
         invariant(
             count == 0 || entries[count - 1].end <= input.count,
             "a batch is applied to other input than it was parsed from")

@@ -24,6 +24,11 @@ public final class KeyFetcher {
     public struct Dump: Equatable {
         public let payload: [UInt8]
         public let deadline: Int64?
+
+        public init(payload: [UInt8], deadline: Int64?) {
+            self.payload = payload
+            self.deadline = deadline
+        }
     }
 
     public init(_ connection: Connection) throws(ClientError) {

@@ -6,16 +6,22 @@ import A2PeerWire
 import A2RESP
 import A2RESPClient
 
-struct SourceDialler: Sendable {
+public struct SourceDialler: Sendable {
     let node: Node
-    let order: SourceOrder
+    public let order: SourceOrder
     /// Returning true aborts every wait of the dialler's connections.
-    let isGivenUp: @Sendable () -> Bool
+    public let isGivenUp: @Sendable () -> Bool
 
     static let clientName = "a2-move"
 
+    public init(node: Node, order: SourceOrder, isGivenUp: @escaping @Sendable () -> Bool) {
+        self.node = node
+        self.order = order
+        self.isGivenUp = isGivenUp
+    }
+
     /// Connects with the source's login as it is configured now.
-    func connect(to address: Endpoint) throws(FollowFailure) -> Connection {
+    public func connect(to address: Endpoint) throws(FollowFailure) -> Connection {
         let endpoint = address.withSourceLogin(node.settings)
         do {
             return try Connection(
@@ -30,7 +36,7 @@ struct SourceDialler: Sendable {
     }
 
     /// The source's shards, as reported by the server that the order names or, if that fails, by one of `others`.
-    func shards(or others: [Endpoint] = []) throws(FollowFailure) -> [SourceShard] {
+    public func shards(or others: [Endpoint] = []) throws(FollowFailure) -> [SourceShard] {
         var named = Endpoint(host: order.host, port: order.port)
         if let name = order.sentinelName {
             named = try FollowFailure.linking {
@@ -57,7 +63,7 @@ struct SourceDialler: Sendable {
 
     /// The source's shards now. If the named server of a Redis Cluster fails, this asks the primaries known from
     /// earlier.
-    func currentShards() throws(FollowFailure) -> [SourceShard] {
+    public func currentShards() throws(FollowFailure) -> [SourceShard] {
         let known = node.cluster.source.report.progress.primaries
         return try shards(or: known.count > 1 ? known.map { Endpoint(host: $0.host, port: $0.port) } : [])
     }
@@ -67,7 +73,7 @@ extension Node {
     /// The most memory for one key of a source's dump, or for the replies that one connection holds. The data exists
     /// twice while it is stored. The limit does not follow the spare memory, because a brief shortage would then end
     /// the transfer.
-    var sourceInputBytesMax: Int { max(memory.workingBytes / 2, RequestMemory.bytesMin) }
+    public var sourceInputBytesMax: Int { max(memory.workingBytes / 2, RequestMemory.bytesMin) }
 }
 
 extension Endpoint {

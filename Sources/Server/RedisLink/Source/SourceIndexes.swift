@@ -5,9 +5,9 @@ import A2RESPClient
 import A2Search
 
 /// The arguments of FT.CREATE, as far as FT.INFO reveals them.
-struct IndexDefinition: Equatable {
-    let name: [UInt8]
-    private(set) var words: [[UInt8]] = []
+public struct IndexDefinition: Equatable {
+    public let name: [UInt8]
+    public private(set) var words: [[UInt8]] = []
 
     private static let optionsByField = [
         "key_type": "ON", "default_language": "LANGUAGE", "default_score": "SCORE", "filter": "FILTER",
@@ -107,12 +107,12 @@ public struct SourceIndexes {
         }
     }
 
-    static func info(of name: [UInt8], at connection: Connection) throws(ClientError) -> ReplyValue? {
+    public static func info(of name: [UInt8], at connection: Connection) throws(ClientError) -> ReplyValue? {
         let info = try connection.call([Array("FT.INFO".utf8), name], timeoutMilliseconds: 120_000)
         return info.isError ? nil : info
     }
 
-    var copiable: [IndexDefinition] { targetDatabase == 0 ? definitions.filter { $0.objection == nil } : [] }
+    public var copiable: [IndexDefinition] { targetDatabase == 0 ? definitions.filter { $0.objection == nil } : [] }
 
     public var obstacles: [String] {
         definitions.compactMap { definition in

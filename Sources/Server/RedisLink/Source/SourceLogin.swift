@@ -12,7 +12,7 @@ import A2Options
 public final class SourceLogin: Sendable {
     public static let fileName = "source-login"
 
-    private let host: MigrationHost
+    private let node: Node
     /// The path of the login's file; nil on a node that keeps nothing on disk.
     private let path: String?
     /// The text that was last written, or whose writing has failed.
@@ -20,20 +20,20 @@ public final class SourceLogin: Sendable {
 
     private static let options: [Option] = [.masteruser, .masterauth, .tlsReplication, .tlsReplicationCACertFile]
 
-    init(_ host: MigrationHost) {
-        self.host = host
-        let settings = host.node.settings
+    public init(_ node: Node) {
+        self.node = node
+        let settings = node.settings
         path = settings.flag(.ephemeral) ? nil : "\(settings.text(.dataDir))/\(Self.fileName)"
     }
 
     /// Restores the saved login at startup. An option that the configuration sets keeps its configured value.
-    func restore() {
-        guard let path, let order = host.node.cluster.source.report.order, let bytes = try? Files.read(path) else {
+    public func restore() {
+        guard let path, let order = node.cluster.source.report.order, let bytes = try? Files.read(path) else {
             return
         }
         let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n")
         guard lines.first == order.address[...] else { return }
-        let settings = host.node.settings
+        let settings = node.settings
         let changes = Self.options.compactMap { option -> (name: String, value: String)? in
             guard settings.source(of: option) == .standard,
                 let line = lines.first(where: { $0.hasPrefix(option.name + " ") })
@@ -44,17 +44,17 @@ public final class SourceLogin: Sendable {
             }
             return (option.name, String(decoding: value, as: UTF8.self))
         }
-        do { try host.node.change(changes) } catch {
-            host.warn("\(path) is damaged and was ignored: set masterauth again")
+        do { try node.change(changes) } catch {
+            node.process.log(3, "\(path) is damaged and was ignored: set masterauth again")
         }
     }
 
     /// Saves the login options that CONFIG SET has given. Removes the file if `order` is nil, or if there are no such
     /// options.
-    func save(for order: SourceOrder?) {
+    public func save(for order: SourceOrder?) {
         guard let path else { return }
         saved.withLock { saved in
-            let settings = host.node.settings
+            let settings = node.settings
             let given = settings.parameters { name in
                 Self.options.contains { $0.name == name && settings.source(of: $0) == .configSet }
             }
@@ -66,7 +66,8 @@ public final class SourceLogin: Sendable {
                 return
             }
             do throws(SystemError) { try Files.replace(path, with: Array(text.utf8), permissions: 0o600) } catch {
-                host.warn(
+                node.process.log(
+                    3,
                     "the login at the source will not survive a restart; put masterauth into the configuration: \(error)"
                 )
             }

@@ -14,7 +14,7 @@ public struct SourceServer {
         public let database: Int
     }
 
-    let connection: Connection
+    public let connection: Connection
 
     private static let closedMin = 1_000_000
     private static let demand = "min-replicas-to-write"
@@ -26,7 +26,7 @@ public struct SourceServer {
 
     public init(_ connection: Connection) { self.connection = connection }
 
-    func info(_ section: String) throws(ClientError) -> InfoText {
+    public func info(_ section: String) throws(ClientError) -> InfoText {
         InfoText(try connection.call("INFO", section).text ?? "")
     }
 
@@ -73,13 +73,13 @@ public struct SourceServer {
     }
 
     /// Whether any database that is not in `databases`, and so stays on this server, has keys or clients.
-    func isShared(beside databases: DatabaseMap) throws(ClientError) -> Bool {
+    public func isShared(beside databases: DatabaseMap) throws(ClientError) -> Bool {
         if databases.isWhole { return false }
         let filled = try KeyFetcher(connection).keyCounts().map(\.database)
         return (filled + (try directClients() ?? []).map(\.database)).contains { databases.target(of: $0) == nil }
     }
 
-    func requireNoClient(in databases: DatabaseMap) throws(ClientError) {
+    public func requireNoClient(in databases: DatabaseMap) throws(ClientError) {
         guard let all = try directClients() else { throw .refused("\(connection.endpoint) refuses CLIENT LIST") }
         guard let client = all.first(where: { databases.target(of: $0.database) != nil }) else { return }
         throw .refused(
@@ -111,7 +111,7 @@ public struct SourceServer {
     }
 
     /// Makes the server reject writes. Returns false if it refuses CONFIG.
-    func close() throws(ClientError) -> Bool {
+    public func close() throws(ClientError) -> Bool {
         if try isActiveReplica() { return try !connection.call("CONFIG", "SET", Self.readOnly, "yes").isError }
         guard let demand = try setting(Self.demand), let lag = try setting(Self.lag) else { return false }
         // A maximum lag of 0 disables the demand for replicas. In that case the former demand is recorded as 0, and a
@@ -121,11 +121,11 @@ public struct SourceServer {
     }
 
     /// The fallback for `close`: pauses writes with CLIENT PAUSE. Returns false if the server refuses that too.
-    func pauseWrites() throws(ClientError) -> Bool {
+    public func pauseWrites() throws(ClientError) -> Bool {
         try !connection.call("CLIENT", "PAUSE", "\(Self.lastingPauseMilliseconds)", "WRITE").isError
     }
 
-    func open() throws(ClientError) {
+    public func open() throws(ClientError) {
         if try isActiveReplica(), try isClosed() {
             _ = try connection.reply(to: .init(words: "CONFIG", "SET", Self.readOnly, "no"))
         }
@@ -142,7 +142,7 @@ public struct SourceServer {
     /// Saves the server's configuration with CONFIG REWRITE. Returns whether its present state, closed or open, will
     /// survive a restart.
     @discardableResult
-    func persist() throws(ClientError) -> Bool {
+    public func persist() throws(ClientError) -> Bool {
         // An active replica always starts writable.
         if try isActiveReplica() { return false }
         return try !connection.call("CONFIG", "REWRITE").isError

@@ -8,10 +8,15 @@ public struct SourceShard: Sendable {
     /// The shard's ranges of hash slots, ascending.
     public let slots: [ClosedRange<Int>]
 
+    public init(endpoint: Endpoint, slots: [ClosedRange<Int>]) {
+        self.endpoint = endpoint
+        self.slots = slots
+    }
+
     public var hasAllSlots: Bool { slots == [0...Slots.count - 1] }
 
     /// A hash of the slots, which identifies the shard across failovers.
-    var name: String { String(slots.description.withBytes { crc32c($0) }, radix: 16) }
+    public var name: String { String(slots.description.withBytes { crc32c($0) }, radix: 16) }
 
     /// Returns the source's shards, as the server `named` reports them. Fails unless every slot has a primary and none
     /// is being moved, because a key that moves between two shards can be missed when each shard is read separately.

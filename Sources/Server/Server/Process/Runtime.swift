@@ -13,6 +13,7 @@ import A2OS
 import A2Options
 import A2PeerWire
 import A2Replication
+@_exported import A2ServerParts
 import A2Storage
 import A2Tier
 import Synchronization

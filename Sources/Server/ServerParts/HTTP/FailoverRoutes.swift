@@ -6,13 +6,18 @@ import A2NodeState
 import A2PeerWire
 import A2RESP
 
-enum FailoverRoutes {
+public enum FailoverRoutes {
     /// The addresses that /v1/bdbs lists for this node, along with the request's Host. A client searches that list for
     /// the host that it was given.
-    struct Endpoint {
+    public struct Endpoint {
         let entrance: Entrance
         /// The IP address that the request has reached.
         let localHost: String
+
+        public init(entrance: Entrance, localHost: String) {
+            self.entrance = entrance
+            self.localHost = localHost
+        }
     }
 
     /// As in Redis Enterprise.

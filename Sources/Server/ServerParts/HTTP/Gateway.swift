@@ -4,22 +4,22 @@ import A2Commands
 import A2NodeState
 import A2RESP
 
-struct HTTPRoute {
+public struct HTTPRoute {
     /// The login that a route requires. With `permittedUser` the commands run as the client's user, and otherwise as
     /// `UserRegistry.observer`.
-    enum Access { case permittedUser, anyUser, anyone }
+    public enum Access { case permittedUser, anyUser, anyone }
 
     /// The other commands run only if this one succeeds: after a rejected MULTI they would run one by one.
-    var opening: [[UInt8]]?
-    let commands: [[[UInt8]]]
-    var access = Access.permittedUser
+    public var opening: [[UInt8]]?
+    public let commands: [[[UInt8]]]
+    public var access = Access.permittedUser
     /// The route changes nothing, although the flags of its commands do not say so.
     var onlyReads = false
-    let respond: ([ReplyValue]) -> HTTPResponse
+    public let respond: ([ReplyValue]) -> HTTPResponse
 
     /// This route with A2.TOKEN appended, so that its response has a session token in the header `field`. A route that
     /// does not run as the client's user is returned unchanged.
-    func returningToken(in field: String) -> HTTPRoute {
+    public func returningToken(in field: String) -> HTTPRoute {
         guard access == .permittedUser else { return self }
         return HTTPRoute(opening: opening, commands: commands + [words("A2.TOKEN")]) { replies in
             var response = respond(replies.dropLast())
@@ -28,33 +28,33 @@ struct HTTPRoute {
         }
     }
 
-    static func fixed(_ response: HTTPResponse) -> HTTPRoute {
+    public static func fixed(_ response: HTTPResponse) -> HTTPRoute {
         HTTPRoute(commands: [], access: .anyone) { _ in response }
     }
 }
 
 private func words(_ texts: String...) -> [[UInt8]] { texts.map { Array($0.utf8) } }
 
-enum Gateway {
-    static let commandsAreOff = HTTPResponse(
+public enum Gateway {
+    public static let commandsAreOff = HTTPResponse(
         .notFound, error: "http-commands is no: this port serves only /metrics, /health and /ready")
 
-    static func logIn(_ user: [UInt8], _ password: [UInt8]) -> [[UInt8]] { words("AUTH") + [user, password] }
+    public static func logIn(_ user: [UInt8], _ password: [UInt8]) -> [[UInt8]] { words("AUTH") + [user, password] }
 
     /// The fields that carry a session token, and the value with which a client asks for its first one.
-    static let tokenFields = [(name: "A2-Token", first: "new"), (name: "Upstash-Sync-Token", first: "")]
+    public static let tokenFields = [(name: "A2-Token", first: "new"), (name: "Upstash-Sync-Token", first: "")]
 
-    static func awaitToken(_ token: String) -> [[UInt8]] { words("A2.AWAIT", token, "2000") }
+    public static func awaitToken(_ token: String) -> [[UInt8]] { words("A2.AWAIT", token, "2000") }
 
     static func askReadiness(lagMillisecondsMax limit: Int64?) -> [[UInt8]] {
         words("A2.READY") + (limit.map { words("LAG", "\($0)") } ?? [])
     }
 
-    static func isForMonitoring(_ request: HTTPRequest) -> Bool {
+    public static func isForMonitoring(_ request: HTTPRequest) -> Bool {
         words("metrics", "health", "healthz", "ready").contains(request.path.first ?? [])
     }
 
-    static func route(
+    public static func route(
         _ request: HTTPRequest, isHealthy: @autoclosure () -> Bool, endpoint: @autoclosure () -> FailoverRoutes.Endpoint
     ) throws(HTTPResponse) -> HTTPRoute {
         let reads = request.method == "GET" || request.method == "HEAD"
@@ -210,7 +210,7 @@ enum Gateway {
     }
 
     /// Whether the command neither blocks nor depends on the state of its connection, which users may share.
-    static func isSelfContained(_ command: CommandWords) -> Bool {
+    public static func isSelfContained(_ command: CommandWords) -> Bool {
         guard let row = CommandTable.shared.find(command.name) else { return true }
         let flags = row.pointee.flags
         let blocks =

@@ -2,25 +2,25 @@
 import A2Base
 import A2RESP
 
-struct HTTPRequest {
-    let method: String
+public struct HTTPRequest {
+    public let method: String
     /// The path segments, percent-decoded.
     let path: [[UInt8]]
     /// Alternating names and values, percent-decoded.
     let query: [[UInt8]]
     /// Names in lower case.
-    private(set) var fields: [String: String] = [:]
-    private(set) var closes: Bool
-    private(set) var bodyBytes = 0
-    var body: [UInt8] = []
+    public private(set) var fields: [String: String] = [:]
+    public private(set) var closes: Bool
+    public private(set) var bodyBytes = 0
+    public var body: [UInt8] = []
 
-    static let headBytesMax = 16 << 10
+    public static let headBytesMax = 16 << 10
     private static let bodyBytesMax = 1 << 20
     private static let fieldsMax = 64
     private static let singleFields = ["content-length", "host", "authorization", "origin"]
 
     /// Consumes the request head from `input`; nil while it is incomplete.
-    static func takeHead(_ input: inout ByteBuffer) throws(HTTPResponse) -> HTTPRequest? {
+    public static func takeHead(_ input: inout ByteBuffer) throws(HTTPResponse) -> HTTPRequest? {
         var rest = input.view
         var lines = [ByteView]()
         while true {
@@ -94,8 +94,8 @@ struct HTTPRequest {
     }
 }
 
-struct HTTPResponse: Error {
-    enum Status: String {
+public struct HTTPResponse: Error {
+    public enum Status: String, Sendable {
         case ok = "200 OK"
         case badRequest = "400 Bad Request"
         case unauthorized = "401 Unauthorized"
@@ -116,7 +116,7 @@ struct HTTPResponse: Error {
 
     static let malformed = HTTPResponse(.badRequest, error: "not a valid HTTP/1.1 request")
 
-    init(_ status: Status = .ok, type: String = "application/json", _ body: some Sequence<UInt8>) {
+    public init(_ status: Status = .ok, type: String = "application/json", _ body: some Sequence<UInt8>) {
         self.status = status
         self.type = type
         self.body = Array(body)
@@ -124,9 +124,9 @@ struct HTTPResponse: Error {
 
     init(_ json: some Sequence<UInt8>) { self.init(.ok, json) }
 
-    init(_ status: Status, error: String) { self.init(status, ReplyJSON().outcome(.error(Array(error.utf8)))) }
+    public init(_ status: Status, error: String) { self.init(status, ReplyJSON().outcome(.error(Array(error.utf8)))) }
 
-    func write(to output: inout ByteBuffer, closes: Bool, withBody: Bool) {
+    public func write(to output: inout ByteBuffer, closes: Bool, withBody: Bool) {
         for text in ["HTTP/1.1 ", status.rawValue, "\r\nContent-Type: ", type, "\r\nContent-Length: "] {
             output.append(text)
         }

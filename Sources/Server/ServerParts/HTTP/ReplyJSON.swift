@@ -2,12 +2,14 @@
 import A2Base
 import A2RESP
 
-struct ReplyJSON {
+public struct ReplyJSON {
     /// Whether strings are sent in base64, as `Upstash-Encoding: base64` asks. Otherwise invalid UTF-8 becomes U+FFFD.
-    var usesBase64 = false
+    let usesBase64: Bool
+
+    public init(usesBase64: Bool = false) { self.usesBase64 = usesBase64 }
 
     /// {"result":…} or {"error":…}.
-    func outcome(_ reply: ReplyValue) -> [UInt8] { Array(result(reply).text.utf8) }
+    public func outcome(_ reply: ReplyValue) -> [UInt8] { Array(result(reply).text.utf8) }
 
     func outcomes(_ replies: [ReplyValue]) -> [UInt8] { Array(JSONValue.list(replies.map(result)).text.utf8) }
 

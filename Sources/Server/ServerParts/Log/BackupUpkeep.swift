@@ -6,8 +6,8 @@ import A2NodeState
 import A2OS
 import A2Options
 
-final class BackupUpkeep {
-    let store: any ObjectStore
+public final class BackupUpkeep {
+    public let store: any ObjectStore
     private let node: Node
     private let clusterID: String
     private var catalog: BackupCatalog?
@@ -17,20 +17,20 @@ final class BackupUpkeep {
     private var checkedCounts: [String: Int] = [:]
     private var lastCheck: (id: String, time: MonotonicTime)?
 
-    init(_ node: Node, store: any ObjectStore, clusterID: String) {
+    public init(_ node: Node, store: any ObjectStore, clusterID: String) {
         self.node = node
         self.store = store
         self.clusterID = clusterID
     }
 
     /// The backups that had not expired at the last review.
-    var backups: [BackupIndex] { catalog?.backups.filter { !$0.isExpired } ?? [] }
+    public var backups: [BackupIndex] { catalog?.backups.filter { !$0.isExpired } ?? [] }
 
     private func milliseconds(_ option: Option) -> Int64 { Int64(node.settings.integer(option)) * 1000 }
 
     /// Reads the store's catalog if that is due or `isUrgent`, reports its state, and picks the expired backups to
     /// delete. `currentID` is never picked: it is the backup that the node continues, which may have no index yet.
-    func reviewIfDue(isUrgent: Bool, currentID: String?, unixMilliseconds: Int64) throws {
+    public func reviewIfDue(isUrgent: Bool, currentID: String?, unixMilliseconds: Int64) throws {
         let now = SystemClock.monotonicTime
         if isUrgent || now >= nextReview {
             nextReview = now + BackupReport.patienceMilliseconds(node.settings)
@@ -53,7 +53,7 @@ final class BackupUpkeep {
 
     /// Deletes the objects of expired backups, for half a second at a time so that shipments continue. After a failure,
     /// the next review tries again.
-    func removeExpired() throws {
+    public func removeExpired() throws {
         let now = SystemClock.monotonicTime
         var rest = exchange(&expiredObjects, with: [])
         while SystemClock.monotonicTime < now + 500, let name = rest.popFirst() { try store.remove(name) }
@@ -75,7 +75,8 @@ final class BackupUpkeep {
     /// After each full backup and once a day: looks for missing objects in all backups of this node, and reads the
     /// unread objects of `current` and its predecessor. `meanwhile` is called while reading, so that shipments
     /// continue. Returns a newly found damaged backup, if any.
-    func checkIfDue(_ current: BackupIndex, meanwhile: () throws -> Void) throws -> (id: String, reason: String)? {
+    public func checkIfDue(_ current: BackupIndex, meanwhile: () throws -> Void) throws -> (id: String, reason: String)?
+    {
         let now = SystemClock.monotonicTime
         guard lastCheck?.id != current.id || now - (lastCheck?.time ?? now) >= BackupReport.checkMilliseconds,
             expiredObjects.isEmpty

@@ -33,7 +33,7 @@ struct DiskAlarm {
     }
 }
 
-struct DiskWatch {
+public struct DiskWatch {
     private let path: String
     private var alarm = DiskAlarm()
     private var due: MonotonicTime = .zero
@@ -41,10 +41,10 @@ struct DiskWatch {
 
     private static let intervalMilliseconds: Int64 = 1000
 
-    init(path: String) { self.path = path }
+    public init(path: String) { self.path = path }
 
     /// Measures once a second, and several times for each segment of the log. Returns whether it was due.
-    mutating func measureIfDue(_ node: Node, _ logger: Logger, logEnd: UInt64, now: MonotonicTime) -> Bool {
+    public mutating func measureIfDue(_ node: Node, _ logger: Logger, logEnd: UInt64, now: MonotonicTime) -> Bool {
         guard now >= due || logEnd >= dueLogPosition else { return false }
         due = now + Self.intervalMilliseconds
         dueLogPosition = logEnd + UInt64(min(node.settings.integer(.logSegmentBytes) / 8, 1 << 20))

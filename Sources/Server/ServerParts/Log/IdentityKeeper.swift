@@ -27,13 +27,13 @@ struct LeaseLength {
     }
 }
 
-final class IdentityKeeper: @unchecked Sendable {
+public final class IdentityKeeper: @unchecked Sendable {
     /// Used only under the lock.
     private var file: IdentityFile
     private let lock = Guarded<Void>(())
     private var kept: KeptReplication
     /// The directory is a copy, so a node on the original may have written since.
-    let isCopy: Bool
+    public let isCopy: Bool
     /// False while the directory is marked as a copy, which lasts until no peer has writes of this node that the copy
     /// lacks.
     private var isAtHome: Bool
@@ -57,7 +57,7 @@ final class IdentityKeeper: @unchecked Sendable {
     private static let leaseMillisecondsAhead: Int64 = 500
     private static let loweringMilliseconds: Int64 = 1000
 
-    init(_ file: consuming IdentityFile) {
+    public init(_ file: consuming IdentityFile) {
         self.file = file
         self.file.disk = SystemDisk.awaitingDescriptors
         // Unreadable contents are rejected elsewhere, before anything is written.
@@ -73,7 +73,7 @@ final class IdentityKeeper: @unchecked Sendable {
     /// Extends the clock lease once half of it is used up, and publishes its end in `buffer`. `latest` is the time of
     /// the newest stamp in use, and `logPosition` is how far the log is durable. `ending` is what a crash would mean
     /// from now on; nil leaves that unchanged.
-    func renewLease(
+    public func renewLease(
         of buffer: LogBuffer, latestMilliseconds latest: Int64, logPosition: UInt64, ending: Identity.Ending? = nil
     ) throws(StorageError) {
         try lock.withLock { (_) throws(StorageError) in
@@ -99,7 +99,7 @@ final class IdentityKeeper: @unchecked Sendable {
     /// Lowers a lease that a wrong clock has left far ahead, because the next start would issue stamps from its end.
     /// The lease falls in memory first. The file follows in a later call, whose `latest` includes the stamps of writes
     /// that were admitted under the former lease. `latest` must cover all partitions.
-    func lowerLease(of buffer: LogBuffer, latestMilliseconds latest: Int64) throws(StorageError) {
+    public func lowerLease(of buffer: LogBuffer, latestMilliseconds latest: Int64) throws(StorageError) {
         try lock.withLock { (_) throws(StorageError) in
             let monotonic = SystemClock.monotonicTime
             let now = readClock(buffer)
@@ -137,18 +137,18 @@ final class IdentityKeeper: @unchecked Sendable {
 
     /// Adapts the lease's length to the duration of a renewal. `took` includes the following sync of the log, because
     /// held writes resume only after both.
-    func noteRenewal(tookMilliseconds took: Int64) {
+    public func noteRenewal(tookMilliseconds took: Int64) {
         lock.withLock { _ in leaseLength.noteRenewal(tookMilliseconds: took) }
     }
 
-    func keep(_ members: [MemberEntry]) throws(StorageError) {
+    public func keep(_ members: [MemberEntry]) throws(StorageError) {
         if ServerFaults.forgetsMembers.isInjected { return }
         try change { _ in kept.members = members }
     }
 
     /// Notes the resume points for the next write of the file. With `onceSynced`, they are written only with the mark
     /// of a clean stop.
-    func note(_ points: [HandshakeFacts.ResumePoint], onceSynced: Bool) {
+    public func note(_ points: [HandshakeFacts.ResumePoint], onceSynced: Bool) {
         if onceSynced {
             lock.withLock { _ in lastResumePoints = points }
         } else {
@@ -158,7 +158,7 @@ final class IdentityKeeper: @unchecked Sendable {
 
     /// Adds this process to the directory's runs, and returns them. The first renewal of the lease writes them to the
     /// file.
-    func beginRun(latestWriteTick: UInt64) -> KeptRuns {
+    public func beginRun(latestWriteTick: UInt64) -> KeptRuns {
         lock.withLock { _ in
             var runs = KeptRuns(file.identity.runs)
             let lease = Int64(clamping: file.identity.leaseUnixMilliseconds)
@@ -176,25 +176,25 @@ final class IdentityKeeper: @unchecked Sendable {
     }
 
     /// Notes the runs without writing the file. Its next write persists them.
-    func note(_ runs: KeptRuns) { newRuns.withLock { $0 = runs } }
+    public func note(_ runs: KeptRuns) { newRuns.withLock { $0 = runs } }
 
-    func keep(_ runs: KeptRuns) throws(StorageError) {
+    public func keep(_ runs: KeptRuns) throws(StorageError) {
         note(runs)
         try change { _ in }
     }
 
-    func note(_ places: [LogPlace]) { lock.withLock { _ in kept.places = places } }
+    public func note(_ places: [LogPlace]) { lock.withLock { _ in kept.places = places } }
 
-    func noteMetersBooked() { lock.withLock { _ in kept.hasBookedMeters = true } }
+    public func noteMetersBooked() { lock.withLock { _ in kept.hasBookedMeters = true } }
 
-    func keep(_ cluster: KeptCluster) throws(StorageError) {
+    public func keep(_ cluster: KeptCluster) throws(StorageError) {
         try change {
             kept.cluster = cluster
             if cluster.isLoading { $0.ending = .mayHaveLost }
         }
     }
 
-    func keep(_ own: PeerIdentity, isUnsure: Bool) throws(StorageError) {
+    public func keep(_ own: PeerIdentity, isUnsure: Bool) throws(StorageError) {
         try change {
             kept.isUnsure = isUnsure
             kept.incarnation = own.incarnation
@@ -203,16 +203,16 @@ final class IdentityKeeper: @unchecked Sendable {
         }
     }
 
-    var nodeID: UInt32 { lock.withLock { _ in file.identity.owner.node } }
-    var formatLevel: FormatLevel { lock.withLock { _ in file.identity.formatLevel } }
+    public var nodeID: UInt32 { lock.withLock { _ in file.identity.owner.node } }
+    public var formatLevel: FormatLevel { lock.withLock { _ in file.identity.formatLevel } }
 
-    func keep(_ level: FormatLevel) throws(StorageError) { try change { $0.formatLevel = level } }
+    public func keep(_ level: FormatLevel) throws(StorageError) { try change { $0.formatLevel = level } }
 
-    func keepHome() throws(StorageError) {
+    public func keepHome() throws(StorageError) {
         try change { _ in isAtHome = true }
     }
 
-    func markClean(logPosition: UInt64) throws(StorageError) {
+    public func markClean(logPosition: UInt64) throws(StorageError) {
         try change {
             $0.logPosition = logPosition
             $0.ending = .clean

@@ -2,17 +2,19 @@
 import A2NodeState
 import A2Options
 
-struct ClusterSettings {
+public struct ClusterSettings {
     /// The record last applied for each option. A CONFIG SET lasts until the record of its option changes.
     private var applied: [Option: String] = [:]
     /// The records after the last pass that left nothing to try again.
     private var finished = ClusterRecords()
 
-    func governs(_ option: Option) -> Bool { applied[option] != nil }
+    public init() {}
+
+    public func governs(_ option: Option) -> Bool { applied[option] != nil }
 
     /// Applies the options whose cluster records have changed, and notes each outcome. `own` has the node's own values,
     /// to which an option returns when the cluster no longer sets it.
-    mutating func follow(on node: Node, own: Settings, logger: Logger) {
+    public mutating func follow(on node: Node, own: Settings, logger: Logger) {
         let directory = node.cluster.records
         let records = directory.current
         guard records != finished else { return }

@@ -10,7 +10,7 @@ import A2Base
 import A2CRDT
 import A2Execution
 
-struct CrashNote {
+public struct CrashNote {
     private(set) var text: String
 
     init(_ text: String) { self.text = text }
@@ -21,7 +21,7 @@ struct CrashNote {
 
     mutating func add(_ field: String, _ value: String) { text += "\(field) \(value)\n" }
 
-    var culprit: Culprit? { self["culprit"].flatMap(Self.culprit) }
+    public var culprit: Culprit? { self["culprit"].flatMap(Self.culprit) }
 
     private static func culprit(_ text: String) -> Culprit? {
         let words = text.split(separator: " ", omittingEmptySubsequences: false).map(String.init)

@@ -6,9 +6,9 @@ import A2NodeState
 import A2OS
 import A2Options
 
-final class CrashReporter {
+public final class CrashReporter {
     /// The crash that has ended the previous process.
-    let previous: CrashNote?
+    public let previous: CrashNote?
     /// The same as `previous`, or else the note of an earlier crash.
     private let latest: CrashNote?
     private let handler: CrashHandler
@@ -19,7 +19,7 @@ final class CrashReporter {
     private static let recentMilliseconds: Int64 = 600_000
 
     /// Call once the data directory is locked, and before any data is read. A node without a directory keeps no note.
-    init(directory: String?, _ logger: Logger) {
+    public init(directory: String?, _ logger: Logger) {
         let path = directory.map { $0 + "/crash" }
         func read(_ path: String) -> CrashNote? {
             (try? Files.read(path)).map { CrashNote(String(decoding: $0, as: UTF8.self)) }
@@ -52,7 +52,7 @@ final class CrashReporter {
 
     /// Gives the last crash to the node's health report, and starts the period in which it counts as recent. Call when
     /// the node begins to serve.
-    func publish(to node: Node) {
+    public func publish(to node: Node) {
         recentUntil = SystemClock.monotonicTime + Self.recentMilliseconds
         let summary = previous.map { note in
             let time = note["time"].flatMap { Int64($0) }.map { " at " + String(unixMilliseconds: $0) } ?? ""
@@ -62,9 +62,9 @@ final class CrashReporter {
     }
 
     /// Makes the next crash count as a first one, after which the service manager starts the node again.
-    func forgetPreviousCulprit() { handler.forgetPreviousCulprit() }
+    public func forgetPreviousCulprit() { handler.forgetPreviousCulprit() }
 
-    func age(on node: Node) {
+    public func age(on node: Node) {
         guard SystemClock.monotonicTime >= recentUntil else { return }
         recentUntil = .distantFuture
         forgetPreviousCulprit()

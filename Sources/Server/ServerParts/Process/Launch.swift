@@ -52,7 +52,7 @@ public struct Launch: Sendable {
     }
 
     /// Whether TIER_SPILLS_ALL is set in a debug build, for tests of the tier; see `ColdStore.spillsAll`.
-    var spillsAll: Bool {
+    public var spillsAll: Bool {
         #if DEBUG
             environment["TIER_SPILLS_ALL"] != nil
         #else

@@ -86,7 +86,7 @@ extension LogField: ExpressibleByStringInterpolation, ExpressibleByIntegerLitera
 
 public final class Logger: Sendable {
     /// Keeps recent notices and worse, regardless of the level.
-    let events = RecentEvents()
+    public let events = RecentEvents()
     /// Read by every thread that logs, written by CONFIG SET: relaxed, it guards nothing.
     private let leastLevel: Atomic<Int>
     private let format: LogFormat
@@ -168,7 +168,7 @@ public final class Logger: Sendable {
     ) { log(.error, message(), fields()) }
 
     /// Logs errors, and lets no thread log after them. The process must end next.
-    func sayLast(_ messages: [String]) {
+    public func sayLast(_ messages: [String]) {
         let now = wallMicroseconds()
         lock.lock()
         for message in messages {

@@ -9,7 +9,7 @@ import A2OS
 import A2Options
 import Synchronization
 
-final class MemoryThread: Sendable {
+public final class MemoryThread: Sendable {
     /// The spans of arenas have one size, so a pool of their own keeps them aligned.
     private let spans = HugePages()
     private let tables = HugePages(keepingBytes: 2 << 20)
@@ -17,9 +17,9 @@ final class MemoryThread: Sendable {
 
     private static let intervalMilliseconds: Int64 = 250
 
-    init() throws(SystemError) { wakeUp = try WakeUp() }
+    public init() throws(SystemError) { wakeUp = try WakeUp() }
 
-    func pageSource(coldStore: ColdStore?) -> PageSource {
+    public func pageSource(coldStore: ColdStore?) -> PageSource {
         PageSource(
             allocate: { self.allocate($0, from: self.tables) }, release: { self.tables.release($0, $1) },
             allocateSpan: { self.allocate(PageSource.spanBytes, from: self.spans) },
@@ -27,9 +27,9 @@ final class MemoryThread: Sendable {
     }
 
     /// Resident memory that waits to be allocated.
-    var freeBytes: Int { spans.statistics.freeBytes + tables.statistics.freeBytes }
+    public var freeBytes: Int { spans.statistics.freeBytes + tables.statistics.freeBytes }
 
-    func purgeAll() {
+    public func purgeAll() {
         spans.purgeAll()
         tables.purgeAll()
     }
@@ -42,7 +42,7 @@ final class MemoryThread: Sendable {
     }
 
     /// The thread runs for the life of the process. `onRoom` is called when writes need no longer wait for memory.
-    func start(for node: Node, onRoom: @escaping @Sendable () -> Void) throws(SystemError) {
+    public func start(for node: Node, onRoom: @escaping @Sendable () -> Void) throws(SystemError) {
         _ = try Thread.start(name: "a2-memory") { [self] in
             do throws(SystemError) { try run(node, onRoom) } catch {
                 node.process.log(3, "unused memory cannot be returned to the system: \(error). Fix that, and restart")

@@ -4,7 +4,7 @@ import A2Membership
 import A2OS
 
 extension Moment {
-    static var now: Moment {
+    public static var now: Moment {
         // The monotonic clock comes first, so that a delay between the readings does not make the wall clock look slow.
         let monotonic = SystemClock.monotonicTime
         return Moment(

@@ -3,7 +3,7 @@ import A2OS
 import A2Options
 
 extension Launch {
-    func refuseSecondFounding() throws(SettingsError) {
+    public func refuseSecondFounding() throws(SettingsError) {
         guard let mark = configurationPath.map(FoundingMark.path), Files.permissions(mark) != nil,
             !settings.flag(.ephemeral), settings.list(.peer).allSatisfy({ $0 == settings.text(.advertise) }),
             Files.permissions(settings.text(.dataDir) + "/identity") == nil

@@ -3,13 +3,13 @@ import A2Base
 import A2OS
 import Synchronization
 
-final class StartupNotifier: Sendable {
+public final class StartupNotifier: Sendable {
     private let notify: SystemNotify
     /// What the node waits for; nil once it is ready or stops.
     private let obstacle = Guarded<String?>("loading the data directory")
 
     /// A thread of its own does the extending, because the main thread replays the log.
-    init(_ notify: SystemNotify) throws(SystemError) {
+    public init(_ notify: SystemNotify) throws(SystemError) {
         self.notify = notify
         guard notify.isSupervised else { return }
         _ = try Thread.start(name: "a2-startup") { [self] in
@@ -17,7 +17,7 @@ final class StartupNotifier: Sendable {
         }
     }
 
-    var isWaiting: Bool { obstacle.withLock { $0 != nil } }
+    public var isWaiting: Bool { obstacle.withLock { $0 != nil } }
 
     /// Sends under the lock, so that no status follows that of `end`. Returns whether the start continues.
     private func extendTimeout() -> Bool {
@@ -27,7 +27,7 @@ final class StartupNotifier: Sendable {
         }
     }
 
-    func wait(for text: String) { obstacle.withLock { $0 = text } }
+    public func wait(for text: String) { obstacle.withLock { $0 = text } }
 
-    func end() { obstacle.withLock { $0 = nil } }
+    public func end() { obstacle.withLock { $0 = nil } }
 }

@@ -6,7 +6,7 @@ import A2Tier
 
 extension Tier {
     /// Nil without tier-dir. Call after the data directory is opened, because the tier may be inside it.
-    static func open(_ settings: Settings, spillsAll: Bool, _ logger: Logger) throws(SettingsError) -> Tier? {
+    public static func open(_ settings: Settings, spillsAll: Bool, _ logger: Logger) throws(SettingsError) -> Tier? {
         guard settings.hasTier else { return nil }
         var configuration = Configuration(
             directory: settings.text(.tierDir),
@@ -46,9 +46,9 @@ extension Launch {
 }
 
 extension Settings {
-    var hasTier: Bool { !text(.tierDir).isEmpty }
+    public var hasTier: Bool { !text(.tierDir).isEmpty }
 
-    func checkTier() throws(SettingsError) {
+    public func checkTier() throws(SettingsError) {
         guard hasTier else {
             if integer(.tierSize) == 0 { return }
             throw SettingsError(place: Option.tierSize.name, message: "requires tier-dir")

@@ -5,7 +5,7 @@ import A2OS
 import A2Options
 import A2Storage
 
-final class AuditFile: Sendable {
+public final class AuditFile: Sendable {
     private let node: Node
     private let logger: Logger
     private let path: String
@@ -16,7 +16,7 @@ final class AuditFile: Sendable {
     private static let rereadBytes = 256 << 10
 
     /// Nil if the settings name no file.
-    init?(_ node: Node, _ logger: Logger) throws(SystemError) {
+    public init?(_ node: Node, _ logger: Logger) throws(SystemError) {
         let settings = node.settings
         let name = settings.text(.auditFile)
         guard name.hasPrefix("/") || !name.isEmpty && !settings.flag(.ephemeral) else { return nil }
@@ -31,7 +31,7 @@ final class AuditFile: Sendable {
     }
 
     /// Gives the last entries, such as that of SHUTDOWN, two seconds to reach the file.
-    func finish() {
+    public func finish() {
         let audit = node.users.audit
         wakeUp.signal()
         for _ in 0..<400 where audit.hasUnwritten && audit.failure.withLock({ $0 == nil }) {

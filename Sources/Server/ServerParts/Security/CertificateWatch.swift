@@ -5,7 +5,7 @@ import A2OS
 import A2Options
 import A2TLS
 
-final class CertificateWatch: Sendable {
+public final class CertificateWatch: Sendable {
     private struct Source: Equatable {
         let profile: TLSProfile
         let digests: [[UInt8]?]
@@ -22,15 +22,15 @@ final class CertificateWatch: Sendable {
     private let issuer = Guarded<(name: String, endUnixSeconds: Int, lifetimeSeconds: Int)?>(nil)
     private let logger: Logger
 
-    static let intervalMilliseconds: Int64 = 10_000
+    public static let intervalMilliseconds: Int64 = 10_000
 
-    init(_ logger: Logger) { self.logger = logger }
+    public init(_ logger: Logger) { self.logger = logger }
 
     /// Nil where there is no TLS port.
-    var context: TLSContext? { current.withLock { $0 } }
+    public var context: TLSContext? { current.withLock { $0 } }
 
     /// The certificate authority of the chain that expires first.
-    var earliestIssuer: (name: String, secondsLeft: Int, lifetimeSeconds: Int)? {
+    public var earliestIssuer: (name: String, secondsLeft: Int, lifetimeSeconds: Int)? {
         issuer.withLock { $0 }.map {
             ($0.name, $0.endUnixSeconds - Int(SystemClock.wallMilliseconds / 1000), $0.lifetimeSeconds)
         }
@@ -39,7 +39,7 @@ final class CertificateWatch: Sendable {
     /// Reloads the TLS files if they have changed, and returns what is wrong with them, or nil. Mismatched files change
     /// nothing, because key and certificate are often replaced one after the other.
     @discardableResult
-    func look(_ settings: @autoclosure () -> Settings) -> String? {
+    public func look(_ settings: @autoclosure () -> Settings) -> String? {
         memory.withLock { memory in
             let settings = settings()
             var failure: String?
@@ -101,7 +101,7 @@ final class CertificateWatch: Sendable {
 }
 
 extension TLSContext {
-    convenience init(serving settings: Settings, acceptsExpired: Bool = false) throws(TLSFailure) {
+    public convenience init(serving settings: Settings, acceptsExpired: Bool = false) throws(TLSFailure) {
         let profile = try TLSProfile(settings)
         try self.init(profile)
         guard let certificate else {
@@ -147,5 +147,5 @@ extension TLSProfile {
 }
 
 extension Option {
-    var isOfTLS: Bool { row.section == "tls" }
+    public var isOfTLS: Bool { row.section == "tls" }
 }

@@ -6,15 +6,15 @@ import A2Options
 import A2TLS
 
 /// The progress of a rotation on this node, in FILE.rotation beside the secret.
-struct RotationState {
+public struct RotationState {
     /// The digest of the last rotation record that this node has applied to its files.
-    var digest = ""
+    public var digest = ""
     /// The end of the overlap, in which the former secret is still accepted; nil once the overlap has been ended.
-    var overlapEndUnixMilliseconds: Int64?
-    var formerSecret: String?
+    public var overlapEndUnixMilliseconds: Int64?
+    public var formerSecret: String?
     private let path: String
 
-    init(beside secretPath: String) {
+    public init(beside secretPath: String) {
         path = secretPath + ".rotation"
         guard let json = try? JSONReader.read(Files.read(path).text) else { return }
         digest = json["digest"]?.string ?? ""
@@ -24,11 +24,11 @@ struct RotationState {
 
     var isOverlapping: Bool { SystemClock.wallMilliseconds < (overlapEndUnixMilliseconds ?? 0) }
 
-    var mustEndOverlap: Bool { overlapEndUnixMilliseconds != nil && !isOverlapping }
+    public var mustEndOverlap: Bool { overlapEndUnixMilliseconds != nil && !isOverlapping }
 
-    var acceptedFormerSecret: String? { isOverlapping ? formerSecret : nil }
+    public var acceptedFormerSecret: String? { isOverlapping ? formerSecret : nil }
 
-    func save() throws {
+    public func save() throws {
         let json: JSONValue = [
             "digest": .text(digest), "overlap-end-ms": .number(overlapEndUnixMilliseconds),
             "former": .text(formerSecret),
@@ -38,20 +38,20 @@ struct RotationState {
 }
 
 extension Files {
-    static func replaceDurably(_ path: String, with text: String, isSecret: Bool = true) throws(SystemError) {
+    public static func replaceDurably(_ path: String, with text: String, isSecret: Bool = true) throws(SystemError) {
         try replace(path, with: Array(text.utf8), isSecret: isSecret)
         _ = RawFile.syncDirectory(directory(of: path))
     }
 }
 
 /// A node's certificate, with the ca.crt and the `Issuer` beside it.
-struct CertificateFiles {
+public struct CertificateFiles {
     let certificatePath: String
     private let keyPath: String
 
     private static let nextSuffix = ".next"
 
-    init(_ settings: Settings) {
+    public init(_ settings: Settings) {
         certificatePath = settings.text(.tlsCertFile)
         keyPath = settings.text(.tlsKeyFile)
     }
@@ -59,11 +59,11 @@ struct CertificateFiles {
     private var authorityPath: String { Files.directory(of: certificatePath) + "/ca.crt" }
     private var issuerPath: String { Files.directory(of: certificatePath) + "/" + Issuer.fileName }
 
-    var hasIssuer: Bool { Files.permissions(issuerPath) != nil }
+    public var hasIssuer: Bool { Files.permissions(issuerPath) != nil }
 
     /// Installs a new CA and a certificate under it. `secret` is JSON with the new root and this node's issuer below
     /// it.
-    func rotate(to secret: String) throws {
+    public func rotate(to secret: String) throws {
         let json = try JSONReader.read(secret)
         let root = try Certificate(pem: json["root"]?.string ?? "")
         var issuer = try Issuer(pem: json["issuer"]?.string ?? "")
@@ -81,12 +81,12 @@ struct CertificateFiles {
     }
 
     /// The earliest expiry among the CAs of the installed chain.
-    func chainEndUnixMilliseconds() throws -> Int64 {
+    public func chainEndUnixMilliseconds() throws -> Int64 {
         let issuer = try Issuer(pem: Files.read(issuerPath).text)
         return SystemClock.wallMilliseconds + Int64(issuer.secondsLeft) * 1000
     }
 
-    func endOverlap() throws {
+    public func endOverlap() throws {
         let root = try Certificate(file: authorityPath)
         var issuer = try Issuer(pem: Files.read(issuerPath).text)
         issuer.removeBridge(from: root)
@@ -108,7 +108,7 @@ struct CertificateFiles {
 
     /// Renames a new key and certificate into place if they are pending. This also runs at startup, because a crash
     /// between the renames leaves a key that does not match the certificate.
-    func finishReplacement() throws {
+    public func finishReplacement() throws {
         guard !certificatePath.isEmpty, hasIssuer, Files.permissions(certificatePath + Self.nextSuffix) != nil else {
             return
         }

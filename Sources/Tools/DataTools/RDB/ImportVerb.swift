@@ -4,12 +4,12 @@ import A2CRDT
 import A2Commands
 import A2JSON
 import A2Keyspace
-import A2Migration
 import A2NodeState
 import A2OS
 import A2Options
 import A2RDB
 import A2RESPClient
+import A2RedisLink
 import A2Storage
 import A2ToolSupport
 

@@ -1,11 +1,11 @@
 /// A running Redis, Valkey or a2 node, read key by key. The result is not a point-in-time snapshot. In a Redis Cluster,
 /// every primary is read.
 import A2Base
-import A2Migration
 import A2NodeState
 import A2Options
 import A2RDB
 import A2RESPClient
+import A2RedisLink
 import A2ToolSupport
 
 public struct LiveRedis: ImportSource {

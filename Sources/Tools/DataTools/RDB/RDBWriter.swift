@@ -2,10 +2,10 @@
 import A2Base
 import A2CRDT
 import A2Commands
-import A2Migration
 import A2NodeState
 import A2Options
 import A2RDB
+import A2RedisLink
 import A2ToolSupport
 
 final class RDBWriter {

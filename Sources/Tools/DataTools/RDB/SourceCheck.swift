@@ -2,11 +2,11 @@
 /// nothing. Commands come from the server's statistics, and types from a sample of its keys.
 import A2Base
 import A2Commands
-import A2Migration
 import A2NodeState
 import A2Options
 import A2RESP
 import A2RESPClient
+import A2RedisLink
 import A2ToolSupport
 
 public struct SourceCheck {

@@ -4,8 +4,8 @@ import A2CRDT
 import A2Commands
 import A2JSON
 import A2Keyspace
-import A2Migration
 import A2NodeState
+import A2RedisLink
 import A2ToolSupport
 
 /// A partition as it is at one time.

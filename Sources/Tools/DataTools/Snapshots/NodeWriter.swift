@@ -5,12 +5,12 @@ import A2CRDT
 import A2Commands
 import A2Health
 import A2Keyspace
-import A2Migration
 import A2NodeState
 import A2OS
 import A2RDB
 import A2RESP
 import A2RESPClient
+import A2RedisLink
 import A2ToolSupport
 
 final class NodeWriter {

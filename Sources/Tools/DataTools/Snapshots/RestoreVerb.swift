@@ -7,12 +7,12 @@ import A2Base
 import A2Commands
 import A2Execution
 import A2Keyspace
-import A2Migration
 import A2NodeState
 import A2OS
 import A2Options
 import A2PeerWire
 import A2RESPClient
+import A2RedisLink
 import A2Storage
 import A2ToolSupport
 

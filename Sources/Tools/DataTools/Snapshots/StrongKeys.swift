@@ -8,9 +8,9 @@ import A2Commands
 import A2Consensus
 import A2Execution
 import A2Keyspace
-import A2Migration
 import A2NodeState
 import A2OS
+import A2RedisLink
 import A2Storage
 import A2Strong
 import A2ToolSupport

@@ -3,12 +3,12 @@ import A2Base
 import A2CRDT
 import A2Commands
 import A2Keyspace
-import A2Migration
 import A2NodeState
 import A2OS
 import A2Options
 import A2RDB
 import A2RESPClient
+import A2RedisLink
 import A2Storage
 import A2ToolSupport
 
@@ -140,7 +140,7 @@ public struct ValueDiff {
         var diff = try ValueDiff(left, right, tool)
         if case .server(let left) = left, case .server(let right) = right {
             for pause in [10, 100, 300] where !diff.differences.isEmpty {
-                try diff.recheck(left, right) { MigrationHost.sleep(milliseconds: pause) }
+                try diff.recheck(left, right) { MachineFacts.pause(milliseconds: UInt32(clamping: pause)) }
             }
         }
         for (type, count) in diff.report.skipped where !type.hasPrefix("empty ") {

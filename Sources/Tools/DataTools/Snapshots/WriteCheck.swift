@@ -1,10 +1,10 @@
 /// Finds out whether the keys that a tool has written are still there. A node that evicts accepts every write.
 import A2Base
 import A2CRDT
-import A2Migration
 import A2OS
 import A2RESP
 import A2RESPClient
+import A2RedisLink
 import A2ToolSupport
 
 struct CheckedKey {

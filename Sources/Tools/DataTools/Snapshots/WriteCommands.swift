@@ -3,10 +3,10 @@ import A2Base
 import A2CRDT
 import A2Commands
 import A2Keyspace
-import A2Migration
 import A2NodeState
 import A2RDB
 import A2RESPClient
+import A2RedisLink
 import A2Storage
 import A2ToolSupport
 

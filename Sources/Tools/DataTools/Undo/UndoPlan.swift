@@ -4,10 +4,10 @@
 import A2Base
 import A2CRDT
 import A2Keyspace
-import A2Migration
 import A2NodeState
 import A2OS
 import A2Options
+import A2RedisLink
 import A2Storage
 import A2ToolSupport
 

@@ -12,6 +12,7 @@ import A2Storage
 import A2TestSupport
 
 @testable import A2Server
+@testable import A2ServerParts
 
 final class SimulatedNode {
     let machine: SimMachine

@@ -2,6 +2,7 @@
 /// if all of them lose it.
 import A2RESP
 import A2RESPClient
+import A2Simulator
 
 final class WaitWorkload: ClientWorkload {
     private struct Write {
