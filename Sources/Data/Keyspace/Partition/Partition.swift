@@ -73,6 +73,7 @@ public struct Partition: ~Copyable {
     public var readReports = ReadReports()
     public var quotas = QuotaBook()
     var cold = ColdKeys()
+    private let addressOnly = AddressOnly()
 
     public init(
         index: Int, replica: Replica, databases: Int = Limits.storedDatabases, hashSeed: UInt64,

@@ -124,6 +124,7 @@ struct ClientConnection: ~Copyable {
     var peerHasClosed = false
     /// The end of the stream has been read.
     var hasEnded = false
+    private let addressOnly = AddressOnly()
 
     static let noSocket: Int32 = -1
     static let queryBytesKept = 16 * 1024
