@@ -263,7 +263,9 @@ struct Module {
     private static let lineTablesOnly = ["-Xfrontend", "-gline-tables-only"]
 
     private func releaseFlags(_ heat: Heat) -> [String] {
-        let common = Self.lineTablesOnly + ["-enforce-exclusivity=unchecked"]
+        // This pass only reports data races, which the debug builds do already.
+        let withoutRaceCheck = ["-Xllvm", "-sil-disable-pass=send-non-sendable"]
+        let common = Self.lineTablesOnly + withoutRaceCheck + ["-enforce-exclusivity=unchecked"]
         return switch heat {
         // One request crosses five modules, and without this flag the calls between them do not inline.
         case .hot: common + ["-cross-module-optimization"]
