@@ -11,7 +11,7 @@ import Testing
 
 @Suite(.blocking) struct ViewGatherTests {
     private let limits = ClusterLimits(
-        connectMilliseconds: 20_000, silenceMilliseconds: 20_000, digestMilliseconds: 20_000)
+        connectMilliseconds: 20_000, silenceMilliseconds: 20_000, scanMilliseconds: 20_000)
 
     private func endpoint(_ port: Int) -> Endpoint { Endpoint(host: "127.0.0.1", port: UInt16(port)) }
 
@@ -81,7 +81,7 @@ import Testing
         let late = try ViewScriptedNode { $0.hasPrefix("HELLO") ? .bytes("+OK\r\n") : .silence }
         let well = try ViewScriptedNode.node(1)
         var reading = ClusterReading()
-        let limits = ClusterLimits(connectMilliseconds: 700, silenceMilliseconds: 700, digestMilliseconds: 700)
+        let limits = ClusterLimits(connectMilliseconds: 700, silenceMilliseconds: 700, scanMilliseconds: 700)
         let ports = [mute.port, late.port, well.port]
         let taken = secondsTaken { reading = ClusterGatherer(ports.map(endpoint), limits: limits).read() }
         #expect(taken < 10, "\(taken) s")

@@ -55,6 +55,7 @@ private final class ScriptedCluster {
             switch command {
             case "INFO": return .bytes(information)
             case "A2.DIGEST": return .bytes(ViewScriptedNode.bulk("same"))
+            case _ where command.hasSuffix("WITHVERSIONS"): return .bytes("%1\r\n+digest\r\n+0a\r\n")
             case "A2.HEALTH": return ViewScriptedNode.healthy
             case "A2.PEERS": return .bytes("*\(peers.count)\r\n" + peers.map(\.reply).joined())
             default: return .bytes("*0\r\n")
@@ -86,7 +87,7 @@ private final class RequestCounter: Sendable {
 
 @Suite(.blocking) struct ViewRecoveryTests {
     private let limits = ClusterLimits(
-        connectMilliseconds: 60_000, silenceMilliseconds: 60_000, digestMilliseconds: 60_000)
+        connectMilliseconds: 60_000, silenceMilliseconds: 60_000, scanMilliseconds: 60_000)
 
     @Test("Earlier replicas of a node do not make it cut off", arguments: [(0, 1), (3, 0)], ["left", "member"])
     func replicas(_ replicas: (old: Int, new: Int), oldMembership: String) throws {
@@ -120,18 +121,17 @@ private final class RequestCounter: Sendable {
         #expect(reading.nodes.map(\.id) == [1, 3] && reading.isWhole)
     }
 
-    @Test("Ctrl-C at any request of :digest ends it without a verdict", arguments: 1...4)
+    @Test("Ctrl-C at any request of :digest ends it without a verdict", arguments: [1, 2, 256, 257, 512])
     func interruptedDigest(atRequest last: Int) throws {
         // Node 1 has a write in every partition that node 2 lacks.
         let counter = RequestCounter()
         let nodes = try [1, 2].map { id in
             let versions = id == 1 ? "%1\r\n+1\r\n+1800000000000+0@1\r\n" : "%0\r\n"
             let partition = "%2\r\n+digest\r\n+d\(id)\r\n+versions\r\n%1\r\n:0\r\n" + versions
-            let all = "*\(Slots.partitionCount)\r\n" + String(repeating: partition, count: Slots.partitionCount)
             return try ViewScriptedNode.node(id) { command in
                 if command.hasSuffix("BUCKETS") { return .bytes("*0\r\n") }
                 if id == 2, counter.next() == last { return .silence }
-                return .bytes(command == "A2.DIGEST" ? "+root\(id)\r\n" : all)
+                return .bytes(partition)
             }
         }
         defer { for node in nodes { node.close() } }

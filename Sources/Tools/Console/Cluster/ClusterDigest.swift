@@ -27,7 +27,7 @@ struct DigestReading: Equatable {
     var cluster: ClusterReading
     /// The a2 nodes that answered.
     var compared: [Node] = []
-    /// The verdict for each partition; empty if the root digests were equal.
+    /// The verdict for each partition; empty if fewer than two nodes were compared.
     var partitions: [Agreement] = []
     /// The writes that nodes still lacked at the last sample of the differing partitions.
     var missing: [MissingWrites] = []

@@ -74,18 +74,6 @@ final class ClusterGatherer {
         return outcomes
     }
 
-    /// Sends the same requests to the nodes at the indices `places`. Returns the replies by index, without the nodes
-    /// that failed.
-    func replies(
-        from places: [Int], _ requests: [[[UInt8]]], silenceMilliseconds: Int64? = nil
-    ) -> [Int: [ClusterReply]] {
-        let outcomes = ask(
-            Dictionary(uniqueKeysWithValues: places.map { ($0, requests) }), silenceMilliseconds: silenceMilliseconds)
-        return outcomes.compactMapValues { outcome in
-            if case .replies(let replies) = outcome { replies } else { nil }
-        }
-    }
-
     // MARK: Reading
 
     /// Asks every known node for its INFO, peers and health, and then asks the newly discovered nodes too. Blocks until

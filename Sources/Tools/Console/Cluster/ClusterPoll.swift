@@ -10,8 +10,8 @@ struct ClusterLimits: Equatable {
     var peerConnectMilliseconds: Int64?
     /// The longest wait for the first reply, and between replies.
     var silenceMilliseconds: Int64 = 2000
-    /// Replaces `silenceMilliseconds` for requests that scan all of a node's data.
-    var digestMilliseconds: Int64 = 60_000
+    /// Replaces `silenceMilliseconds` for each request of a scan of a node's data. A scan as a whole has no limit.
+    var scanMilliseconds: Int64 = 60_000
 }
 
 enum ClusterPoll {

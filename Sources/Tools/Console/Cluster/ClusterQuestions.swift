@@ -10,9 +10,13 @@ struct ClusterQuestions {
 
     func lag() -> ViewLag { ViewLag(reading: gatherer.read()) }
 
-    func digest(of reading: ClusterReading? = nil, showsPartitions: Bool = false, all: Bool = false) -> ViewDigest {
+    func digest(
+        of reading: ClusterReading? = nil, showsPartitions: Bool = false, all: Bool = false,
+        report: @escaping (ScanProgress) -> Void = { _ in }
+    ) -> ViewDigest {
         let comparison = ClusterComparison(
             gatherer, reading ?? gatherer.read(), bounds: all ? .all : ClusterComparison.Bounds())
+        comparison.report = report
         return ViewDigest(reading: comparison.run(), showsPartitions: showsPartitions, showsAll: all)
     }
 

@@ -192,7 +192,7 @@ final class ClusterWatch {
         for place in places {
             link(place).ask(
                 requests, connectMilliseconds: gatherer.limits.connectMilliseconds,
-                silenceMilliseconds: gatherer.limits.digestMilliseconds, now: now)
+                silenceMilliseconds: gatherer.limits.scanMilliseconds, now: now)
         }
     }
 

@@ -12,7 +12,7 @@ final class PromptStatus {
     private var latest: [String] = []
 
     init(_ endpoints: [Endpoint], memory: ClusterMemory = ClusterMemory()) {
-        let limits = ClusterLimits(connectMilliseconds: 1500, silenceMilliseconds: 1500, digestMilliseconds: 10_000)
+        let limits = ClusterLimits(connectMilliseconds: 1500, silenceMilliseconds: 1500, scanMilliseconds: 10_000)
         watch = ClusterWatch(ClusterGatherer(endpoints, limits: limits, memory: memory))
     }
 

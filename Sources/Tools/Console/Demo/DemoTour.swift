@@ -76,7 +76,7 @@ struct DemoTour {
             ]
         ),
         (
-            "Digests find the difference", "Nodes compare checksums, so this is fast on any amount of data.",
+            "Digests find the difference", "Nodes compare checksums, so little data crosses the network.",
             [.line(":digest")]
         ),
         (

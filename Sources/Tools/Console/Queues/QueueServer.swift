@@ -26,13 +26,18 @@ final class QueueServer {
     private var countsByPrefix: [[UInt8]: Int] = [:]
     /// The descriptions of Sidekiq's processes, which name their queues. Nil without Sidekiq.
     private var sidekiqProcesses: [String]?
+    private var scanCount: Int64 = 0
 
+    static let keysPerStep: Int64 = 1000
     private static let candidatesMax = 100
     /// The most queues with a common prefix that the search accepts. Keys with an id, such as a list for each user, are
     /// rarely queues. The same limit applies to the consumer groups of one stream.
     private static let countPerPrefixMax = 8
     private static let jobBytesMax = 16 << 10
     private static let searchedJobsMax = 20_000
+
+    /// An estimate of the keys that the search has passed.
+    var searchedKeyCount: Int64 { scanCount * Self.keysPerStep / Int64(WatchedQueue.Kind.allCases.count) }
 
     func takeQuestions() -> [Question] { exchange(&questions, with: []) }
 
@@ -78,7 +83,8 @@ final class QueueServer {
 
     private func scan(_ kind: WatchedQueue.Kind, stepCount: Int) {
         guard stepCount > 0, let cursor = cursors[kind] else { return }
-        ask(request("SCAN", cursor) + request("COUNT 1000 TYPE \(kind.rawValue)")) { [self] page in
+        ask(request("SCAN", cursor) + request("COUNT \(Self.keysPerStep) TYPE \(kind.rawValue)")) { [self] page in
+            scanCount += 1
             for key in page.elements?.last?.elements?.compactMap(\.bytes) ?? [] { consider(kind, key, isKnown: false) }
             cursors[kind] = page.elements?.first?.bytes.flatMap { $0 == [0x30] ? nil : $0 }
             hasSearchedAll = hasSearchedAll || cursors.isEmpty

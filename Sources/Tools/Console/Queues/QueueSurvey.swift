@@ -8,10 +8,11 @@ final class QueueSurvey: Survey {
         case searching, measuring
     }
 
-    private final class Progress {
+    private final class State {
         let server = QueueServer()
         var stage: Stage?
         var roundCount = 0
+        var keyCount: Int64 = 0
         var asked: [QueueServer.Question] = []
     }
 
@@ -19,7 +20,7 @@ final class QueueSurvey: Survey {
     private let database: Int
     private let searchesAll: Bool
     /// The state of the survey on each server, by address.
-    private var progress: [String: Progress] = [:]
+    private var states: [String: State] = [:]
     /// By address, the keys for which clients are blocked. Only a2 names them.
     private var awaitedKeys: [String: [String]] = [:]
 
@@ -34,14 +35,29 @@ final class QueueSurvey: Survey {
         self.searchesAll = searchesAll
     }
 
+    var hasEstimate: Bool { states.values.contains { $0.server.queues.contains { !$0.samples.isEmpty } } }
+
+    var progress: ScanProgress? {
+        let limit = searchesAll ? .max : Int64(Self.firstStepCount) * QueueServer.keysPerStep
+        return states.values.filter { $0.stage != nil }.reduce(
+            into: ScanProgress(activity: "searching for queues", done: 0, total: 0)
+        ) { sum, state in
+            let total = min(state.keyCount, limit)
+            let isSearching = state.stage == .searching && state.roundCount == 0
+            sum.done += isSearching ? min(state.server.searchedKeyCount, total) : total
+            sum.total += total
+        }
+    }
+
     func requests(to node: NodeReading) -> [[[UInt8]]] {
         let holdsKeys = node.holdsKeys(forConsoleAt: address)
-        let progress = progress[node.address] ?? Progress()
-        self.progress[node.address] = progress
-        progress.server.now = SystemClock.wallMilliseconds + node.clockLeadMilliseconds
-        guard progress.asked.isEmpty else { return progress.asked.map(\.words) }
+        let state = states[node.address] ?? State()
+        states[node.address] = state
+        state.keyCount = node.keys
+        state.server.now = SystemClock.wallMilliseconds + node.clockLeadMilliseconds
+        guard state.asked.isEmpty else { return state.asked.map(\.words) }
         if node.isAnswering, node.number("blocked_clients") > 0 {
-            progress.asked = [
+            state.asked = [
                 QueueServer.Question(words: request("CLIENT LIST")) { [unowned self] in noteWaits($0, at: node) }
             ]
         } else {
@@ -49,11 +65,11 @@ final class QueueSurvey: Survey {
         }
         if holdsKeys {
             let firstStepCount = searchesAll ? Int.max : Self.firstStepCount
-            progress.stage = .searching
-            progress.server.search(stepCount: progress.roundCount == 0 ? firstStepCount : Self.laterStepCount)
-            progress.asked += progress.server.takeQuestions()
+            state.stage = .searching
+            state.server.search(stepCount: state.roundCount == 0 ? firstStepCount : Self.laterStepCount)
+            state.asked += state.server.takeQuestions()
         }
-        return progress.asked.map(\.words)
+        return state.asked.map(\.words)
     }
 
     private func noteWaits(_ reply: ClusterReply, at node: NodeReading) {
@@ -64,30 +80,30 @@ final class QueueSurvey: Survey {
     }
 
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64? {
-        guard let progress = progress[node.address] else { return nil }
-        let server = progress.server
-        for (question, reply) in zip(exchange(&progress.asked, with: []), replies) {
+        guard let state = states[node.address] else { return nil }
+        let server = state.server
+        for (question, reply) in zip(exchange(&state.asked, with: []), replies) {
             if question.words.first == Array("SCAN".utf8) { try reply.checked() }
             question.take(reply)
         }
-        progress.asked = server.takeQuestions()
-        if progress.asked.isEmpty, progress.stage == .searching {
-            progress.stage = .measuring
+        state.asked = server.takeQuestions()
+        if state.asked.isEmpty, state.stage == .searching {
+            state.stage = .measuring
             let named = node.healthReports.flatMap(\.findings).filter { $0.code == .consumersStopped }.compactMap(
                 \.key)
             // CLIENT LIST shortens long names, and replaces unprintable bytes.
             let awaited = Set(awaitedKeys.values.joined()).filter { $0.utf8.count < 64 && !$0.contains("?") }.sorted()
             for key in named + awaited.prefix(32).map({ Array($0.utf8) }) { server.examine(key) }
             server.measure()
-            progress.asked = server.takeQuestions()
+            state.asked = server.takeQuestions()
         }
-        guard progress.asked.isEmpty else { return 0 }
-        progress.roundCount += 1
-        return progress.roundCount == 1 && progress.stage != nil ? Self.pauseMilliseconds : nil
+        guard state.asked.isEmpty else { return 0 }
+        state.roundCount += 1
+        return state.roundCount == 1 && state.stage != nil ? Self.pauseMilliseconds : nil
     }
 
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList {
-        let servers = reading.paired(with: progress).filter { $0.found.stage != nil }.map(\.found.server)
+        let servers = reading.paired(with: states).filter { $0.found.stage != nil }.map(\.found.server)
         let queues = servers.flatMap(\.queues).filter { !$0.samples.isEmpty }.sorted { left, right in
             (left.outlook, right.depth) == (right.outlook, left.depth)
                 ? left.key.lexicographicallyPrecedes(right.key)

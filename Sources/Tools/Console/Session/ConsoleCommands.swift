@@ -74,8 +74,10 @@ public struct ConsoleCommand: Sendable {
                 + "measures when the others see it."),
         ConsoleCommand(
             "digest", "[--partitions] [--all]",
-            "Compares the data of the nodes and lists the keys that differ. On Redis and Valkey it reads "
-                + "every key; name the primary and each replica with --node."),
+            "Compares the data of the nodes and lists the keys that differ. It first shows what anti-entropy has "
+                + "found, and how long ago. The comparison reads all data, takes as long as that needs, and ends on "
+                + "the nodes too when you press Ctrl-C. On Redis and Valkey it fetches every key; name the primary and each replica with --node."
+        ),
         ConsoleCommand("past", "[--since TIME]", "Shows the last hour of each node: rates, lag, memory, clients."),
         ConsoleCommand(
             "events", "[--audit] [--since TIME] [--all]",

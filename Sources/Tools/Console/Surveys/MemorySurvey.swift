@@ -27,7 +27,13 @@ final class MemorySurvey: Survey {
         self.database = database
     }
 
-    var hasGuess: Bool { tree.tally.keys > 0 }
+    var hasEstimate: Bool { tree.tally.keys > 0 }
+
+    var progress: ScanProgress? {
+        ScanProgress(activity: "measuring keys", done: tree.tally.keys, total: expectedKeyCount)
+    }
+
+    private var expectedKeyCount: Int64 { walks.values.reduce(0) { $0 + $1.keyCount } }
 
     private func concerns(_ node: NodeReading) -> Bool { node.holdsKeys(forConsoleAt: address) }
 
@@ -69,7 +75,7 @@ final class MemorySurvey: Survey {
         let nodes = reading.nodes.filter { concerns($0) && (!$0.condition.isSilent || walks[$0.address] != nil) }
         let isExact = !nodes.isEmpty && nodes.allSatisfy { walks[$0.address]?.isOver == true }
         let measured = tree.tally.keys
-        let keyCount = isExact ? measured : max(walks.values.reduce(0) { $0 + $1.keyCount }, measured)
+        let keyCount = isExact ? measured : max(expectedKeyCount, measured)
         let found = tree.patterns().map {
             (
                 pattern: $0.tally.keys == 1 ? $0.tally.largest.key : $0.pattern,
@@ -106,7 +112,7 @@ final class MemorySurvey: Survey {
         let state = isExact ? "all measured" : "a guess from \(ViewNumber.share(measured, of: keyCount)) of them"
         return ViewList(
             name: "memory",
-            summary: isExact || hasGuess
+            summary: isExact || hasEstimate
                 ? "\(place): \(ViewNumber.bytes(bytes)) in \(ViewNumber.count(keyCount, "key")), \(state)"
                 : "no key is measured yet",
             columns: Self.columns, rows: rows,

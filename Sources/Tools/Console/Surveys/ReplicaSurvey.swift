@@ -13,6 +13,7 @@ final class ReplicaSurvey: Survey {
         var cursor: [UInt8] = [48]
         var fingerprints: [[UInt8]: UInt64] = [:]
         var isWhole = false
+        var expectedKeyCount: Int64 = 0
     }
 
     /// The state of the scan on each server, by address.
@@ -29,8 +30,15 @@ final class ReplicaSurvey: Survey {
             && !reading.nodes.contains(where: \.isShard)
     }
 
+    var progress: ScanProgress? {
+        ScanProgress(
+            activity: "reading keys", done: walks.values.reduce(0) { $0 + Int64($1.fingerprints.count) },
+            total: walks.values.reduce(0) { $0 + $1.expectedKeyCount })
+    }
+
     func requests(to node: NodeReading) -> [[[UInt8]]] {
         let walk = walks[node.address] ?? Walk()
+        walk.expectedKeyCount = suspects.map { Int64($0.count) } ?? node.keys
         if walks.updateValue(walk, forKey: node.address) == nil, let suspects { walk.step = .types(suspects) }
         switch walk.step {
         case .scan: return [request("SCAN", walk.cursor) + request("COUNT 200")]

@@ -11,6 +11,15 @@ protocol Survey: AnyObject {
     /// answer is complete.
     func take(_ replies: [ClusterReply], from node: NodeReading) throws(SurveyFailure) -> Int64?
     func list(_ reading: ClusterReading, _ style: ViewStyle) -> ViewList
+    /// Nil for a survey that does not scan the keys.
+    var progress: ScanProgress? { get }
+    /// Whether `list` is worth showing before the survey is complete.
+    var hasEstimate: Bool { get }
+}
+
+extension Survey {
+    var progress: ScanProgress? { nil }
+    var hasEstimate: Bool { false }
 }
 
 struct SurveyFailure: Error {
@@ -92,9 +101,12 @@ final class SurveyRun {
             }
             let setup = select + (node.listsOwnSlots && node.relay == nil ? [request("A2.FORWARD")] : [])
             one.setupCount = setup.count
+            // A scan lasts long enough to meet a pause of the node, which must not end it.
+            let limits = gatherer.limits
             one.link.ask(
-                setup + requests, connectMilliseconds: gatherer.limits.connectMilliseconds,
-                silenceMilliseconds: gatherer.limits.silenceMilliseconds, now: now)
+                setup + requests, connectMilliseconds: limits.connectMilliseconds,
+                silenceMilliseconds: survey.progress == nil ? limits.silenceMilliseconds : limits.scanMilliseconds,
+                now: now)
         }
         return isNew
     }

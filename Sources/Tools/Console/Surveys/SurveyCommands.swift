@@ -32,17 +32,20 @@ enum SurveyCommands {
     static func digest(_ invocation: ViewInvocation) -> Int32 {
         let reading = invocation.questions.gatherer.read()
         guard ReplicaSurvey.suits(reading) else {
-            var block = LiveBlock()
-            let isLive = invocation.context.isTerminal && !invocation.context.isJSON
-            if isLive { block.draw([ViewLine("comparing the nodes; Ctrl-C stops", .dim)], invocation.context.style) }
+            let context = invocation.context
+            if !context.isJSON {
+                context.print(ViewDigest.antiEntropyLines(reading).wrapped(context.style).written(context.style))
+            }
+            let live = LiveProgress(context)
             let view = invocation.questions.digest(
-                of: reading, showsPartitions: invocation.has("partitions"), all: invocation.has("all"))
-            if isLive { block.draw([], invocation.context.style) }
+                of: reading, showsPartitions: invocation.has("partitions"), all: invocation.has("all")
+            ) { live.show($0) }
+            live.erase()
             return invocation.show(view)
         }
         let first = ReplicaSurvey()
         let database = invocation.context.database
-        let list = invocation.gather(first, database: database) { _ in true }
+        let list = invocation.gather(first, database: database)
         // A second pass reads the differing keys again, to rule out writes in flight. That pass sends all keys to a
         // server in one pipeline, so it suits few keys only.
         guard (1...1000).contains(list.rows.count), list.failures.isEmpty, !invocation.context.isStopped() else {
@@ -93,20 +96,9 @@ enum SurveyCommands {
         let survey = MemorySurvey(address: context.namedAddress)
         // A hung peer would delay the first estimate, and adds nothing to it.
         invocation.questions.gatherer.discoversPeers = false
-        let isLive = context.isTerminal && !context.isJSON
-        var block = LiveBlock()
-        var nextDrawing = MonotonicTime.zero
-        let list = invocation.gather(survey, database: context.database) { list in
-            let now = SystemClock.monotonicTime
-            if isLive, survey.hasGuess, now >= nextDrawing {
-                block.draw(
-                    list().lines(context.style) + [ViewLine("measuring on; Ctrl-C keeps this guess", .dim)],
-                    context.style)
-                nextDrawing = SystemClock.monotonicTime + 250
-            }
-            return now < end || !survey.hasGuess
+        let list = invocation.gather(survey, database: context.database) {
+            SystemClock.monotonicTime < end || !survey.hasEstimate
         }
-        if isLive { block.draw([], context.style) }
         return invocation.show(list)
     }
 }
@@ -116,11 +108,11 @@ extension ViewInvocation {
     static let rowsMax = 16
 
     func run(_ survey: some Survey, database: Int = 0, rowsMax: Int = rowsMax) -> Int32 {
-        show(gather(survey, database: database, rowsMax: rowsMax) { _ in true })
+        show(gather(survey, database: database, rowsMax: rowsMax))
     }
 
     fileprivate func gather(
-        _ survey: some Survey, database: Int, rowsMax: Int = rowsMax, while goesOn: (() -> ViewList) -> Bool
+        _ survey: some Survey, database: Int, rowsMax: Int = rowsMax, while goesOn: () -> Bool = { true }
     ) -> ViewList {
         let reading = questions.gatherer.read()
         let run = SurveyRun(survey, questions.gatherer, database: database)
@@ -129,9 +121,14 @@ extension ViewInvocation {
             if !has("all") { list.rowsMax = rowsMax }
             return list
         }
+        let live = LiveProgress(context)
+        defer { live.erase() }
         while true {
             run.turn(reading)
-            guard !run.isWhole, !context.isStopped(), goesOn(list) else { return list() }
+            guard !run.isWhole, !context.isStopped(), goesOn() else { return list() }
+            if let progress = survey.progress {
+                live.show(progress) { survey.hasEstimate ? list().lines(context.style) : [] }
+            }
             ClusterPoll.sleep(until: run.links, timeoutMilliseconds: 20)
         }
     }

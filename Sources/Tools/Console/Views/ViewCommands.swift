@@ -155,7 +155,7 @@ struct ViewInvocation {
         questions = ClusterQuestions(gatherer: gatherer, database: context.database)
         if let limit = try milliseconds("timeout") {
             gatherer.limits = ClusterLimits(
-                connectMilliseconds: limit, silenceMilliseconds: limit, digestMilliseconds: max(limit, 60_000))
+                connectMilliseconds: limit, silenceMilliseconds: limit, scanMilliseconds: max(limit, 60_000))
         }
     }
 

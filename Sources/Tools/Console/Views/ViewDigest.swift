@@ -56,24 +56,29 @@ struct ViewDigest: ClusterView {
         var lines = [sentence].wrapped(style) + [.empty]
         if !reading.keys.isEmpty { lines += keyLines(style) + [.empty] }
         if showsPartitions { lines += picture(style) + [.empty] }
-        let details = partitionLines + comparisonLines + reading.missing.prefix(showsAll ? .max : 4).map(line)
+        let details = partitionLines + reading.missing.prefix(showsAll ? .max : 4).map(line)
         return lines + table.lines(style) + (details + reading.cluster.remarks).wrapped(style)
     }
 
-    /// The age of the oldest anti-entropy comparison on any compared node. Nil until each node has compared all its
+    /// The age of the oldest anti-entropy comparison on any of these nodes. Nil until each has compared all its
     /// partitions with a peer.
-    private var oldestComparisonMilliseconds: Int64? {
-        let ages = reading.compared.map { reading.cluster.nodes[$0.index].oldestComparisonMilliseconds ?? -1 }
+    private static func oldestComparisonMilliseconds(_ nodes: [NodeReading]) -> Int64? {
+        let ages = nodes.map { $0.oldestComparisonMilliseconds ?? -1 }
         return ages.allSatisfy { $0 >= 0 } ? ages.max() : nil
     }
 
-    /// The result of the nodes' anti-entropy, which also covers the busy partitions that this comparison has skipped.
-    private var comparisonLines: [ViewLine] {
-        guard let age = oldestComparisonMilliseconds else { return [] }
-        let found = reading.compared.map { reading.cluster.nodes[$0.index].keysDiverged }.max() ?? 0
-        let result = found == 0 ? "no difference" : ViewNumber.count(Int(found), "differing key") + " since the start"
-        let text = "anti-entropy has compared every partition within \(ViewNumber.duration(milliseconds: age))"
-        return [ViewLine("\(text), and found \(result)", found == 0 ? .good : .warning)]
+    /// What the nodes' anti-entropy has found. It needs no scan, so it is shown before the comparison begins.
+    static func antiEntropyLines(_ cluster: ClusterReading) -> [ViewLine] {
+        let nodes = cluster.nodes.filter(\.isAnswering)
+        guard nodes.count > 1 else { return [] }
+        let found = nodes.map(\.keysDiverged).max() ?? 0
+        let result = found == 0 ? "no difference" : ViewNumber.count(found, "differing key") + " since the start"
+        let age = oldestComparisonMilliseconds(nodes)
+        let extent =
+            age.map { "has compared every partition within " + ViewNumber.duration(milliseconds: $0) }
+            ?? "has not compared every partition yet"
+        let tone: ViewTone = found > 0 ? .warning : age == nil ? .dim : .good
+        return [ViewLine("Anti-entropy \(extent), and has found \(result).", tone)]
     }
 
     private func stateCell(_ place: Int) -> ViewCell {
@@ -251,7 +256,8 @@ struct ViewDigest: ClusterView {
                 "partitions_in_flight": numbers(.inFlight), "partitions_diverged": numbers(.diverged),
                 "missing": .list(reading.missing.map(document)), "keys": .list(reading.keys.map(document)),
                 "keys_omitted": .number(reading.keysOmitted), "partitions_omitted": .number(reading.partitionsOmitted),
-                "oldest_comparison_ms": .number(oldestComparisonMilliseconds),
+                "oldest_comparison_ms": .number(
+                    Self.oldestComparisonMilliseconds(reading.compared.map { asked[$0.index] })),
             ])
     }
 
