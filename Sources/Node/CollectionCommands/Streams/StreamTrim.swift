@@ -108,10 +108,12 @@ struct StreamTrim {
         if case .length(let length) = bound { stream.length >= length } else { bound != nil }
     }
 
-    /// Requests the memory for the trim. Call before the command writes anything.
+    /// Requests the memory and the time for the trim. Call before the command writes anything.
     func requireMemory(toTrim stream: StreamHandle, _ call: borrowing Invocation) throws(CommandError) {
         guard stream.cells.count > Invocation.ungrantedArgumentsMax else { return }
-        try call.requireMemory(toChangeEntries: excess(of: stream, call.node).count)
+        let count = excess(of: stream, call.node).count
+        try call.requireMemory(toChangeEntries: count)
+        try call.requireTime(toRemove: count)
     }
 
     private func excess(of stream: StreamHandle, _ node: Node) -> (count: Int, ids: ClosedRange<StreamID>) {

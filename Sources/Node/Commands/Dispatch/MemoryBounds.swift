@@ -85,13 +85,21 @@ extension Invocation {
         try requireGrant(bytes: count * Self.bytesPerListedElement + 2 * bytes)
     }
 
-    /// Requests the memory to remove `count` elements, with one record for each.
+    /// Requests the memory to remove `count` elements, with one record for each, and calls `requireTime(toRemove:)`.
     @inline(__always)
     public func requireMemory(toRemove count: Int, from collection: CollectionHandle) throws(CommandError) {
         guard count > 64 else { return }
         // The extra quarter covers the highest peak that memory_sweep.py has measured, on a busy machine.
         let bytes = count * Self.bytesPerWrittenElement * 5 / 4 + 2 * collection.footprintBytes(ofElements: count)
         try requireGrant(bytes: bytes, for: .removal)
+        try requireTime(toRemove: count)
+    }
+
+    /// Leaves a removal of more than about 20 ms to the script thread, so that the loop serves its other clients. Call
+    /// after the request for memory, because a cache does not evict for a handler that runs again.
+    public func requireTime(toRemove count: Int) throws(CommandError) {
+        guard count > 16_384, !mayTakeLong else { return }
+        if command.pointee.hasSingleKey, !command.pointee.flags.contains(.blocking) { throw .takesLong }
     }
 
     /// Requests working memory in proportion to the number of arguments, each of which may be a key or an element.
