@@ -6,6 +6,8 @@ import contextlib, json, os, pathlib, re, socket, sys
 from nodes import Cluster, Node, info, run, until, write
 
 ELEMENTS = int(os.environ.get("ELEMENTS", 300_000))
+# Empty for all commands.
+SELECTED = sys.argv[3:]
 # Allocators take memory in pieces of 2 MB, and a command needs no grant for its first 4 MB.
 SLACK_MB = 12
 FLAGS = "--snapshot-after-bytes 1000gb --window-bytes 4mb --enable-debug-command yes"
@@ -120,7 +122,7 @@ def all_calls(docs):
     left_out = " ".join(LEFT_OUT.values()).split()
     for name, page in fields(docs).items():
         page = fields(page)
-        if name in left_out or sys.argv[3:] and name.split("|")[0] not in sys.argv[3:]:
+        if name in left_out or SELECTED and name.split("|")[0] not in SELECTED:
             continue
         yield from all_calls(page.get("subcommands", []))
         types = GROUP_TYPES.get(page["group"].decode(), TYPES)
@@ -213,7 +215,7 @@ def valid_calls(node):
                 keys.renew(key_type, after_any_write=True)
     print(len(valid), "calls of", len({call.name for call in valid}), "commands. No valid call was found for:",
           *sorted({call.name for call in calls} - {call.name for call in valid}), flush=True)
-    return valid + [call for call in WRITTEN_CALLS if not sys.argv[3:] or call.name in sys.argv[3:]]
+    return valid + [call for call in WRITTEN_CALLS if not SELECTED or call.name in SELECTED]
 
 
 def status_bytes(node, field):
@@ -283,4 +285,5 @@ def full():
     print("refused:", *sorted(refused))
 
 
-run(globals())
+if __name__ == "__main__":
+    run(globals())
