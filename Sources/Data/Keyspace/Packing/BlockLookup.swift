@@ -24,7 +24,7 @@ struct BlockLookup {
 
     /// The number of items is a power of two.
     private var items = UnsafeMutableBufferPointer<Item>(start: nil, count: 0)
-    /// In ascending order, and ended by one with the slot `Int.max`. Nil if there are none.
+    /// In ascending order, and ended by one with the slot Int.max. Nil if there are none.
     private var gapList: UnsafeMutablePointer<Gap>?
     /// The slot of the first block, which is also its index in `items`.
     private(set) var low = 0
