@@ -1,10 +1,13 @@
 /// Serves the states that a peer requests, one at a time, in the link's bulk channel.
+///
+/// The states of a link must not be interleaved. So while one is sent, lanes make the messages of the next ones ahead.
 import A2Backlog
 import A2Base
 import A2Execution
 import A2Keyspace
 import A2Membership
 import A2NodeState
+import A2Options
 import A2PeerWire
 
 struct StateService {
@@ -28,7 +31,8 @@ struct StateService {
         guard !link.sending.exports.isEmpty else { return false }
         let request = link.sending.exports[0].request
         let partition = link.sending.exports[0].partition
-        if executor.isBusy(partition) { return false }
+        let isMadeAhead = !link.sending.exports[0].madeAhead.isEmpty
+        if !isMadeAhead, executor.isBusy(partition) { return false }
         let output = link.bulk.waiting
         if network.holdings.isAnnouncing, !link.sending.exports[0].hasHead {
             let phase = network.holdings.own[partition]
@@ -41,20 +45,57 @@ struct StateService {
                 return true
             }
         }
-        network.holdings.passedOn.insert(partition)
-        let mark = output.pointee.beginState(request: request, partition: partition)
-        let isDone = executor.export(
-            &link.sending.exports[0].export, partition, includesHead: !link.sending.exports[0].hasHead,
-            bytesMax: network.settings.bounds.stateMessageBytesMax, into: output)
-        link.sending.exports[0].hasHead = true
-        if !isDone { probe("a state is sent in several messages") }
-        output.pointee.endState(mark, isLast: isDone)
+        if isMadeAhead {
+            output.pointee.append(link.sending.exports[0].madeAhead.removeFirst())
+        } else {
+            exportNext(link, executor)
+        }
         link.sending.stateEnd = link.bulk.end
         link.bulk.tellsUpTo = network.node.backlog.end
-        if isDone {
+        if link.sending.exports[0].isComplete, link.sending.exports[0].madeAhead.isEmpty {
             link.sending.exports.removeFirst()
             network.counters.statesServed &+= 1
+        } else {
+            probe("a state is sent in several messages")
         }
         return true
+    }
+
+    /// Writes the next message of the first state to the bulk channel, and keeps one of each later state.
+    private func exportNext(_ link: PeerLink, _ executor: borrowing Executor<some PartitionLocking>) {
+        let bytesMax = network.settings.bounds.stateMessageBytesMax
+        // The phase of a partition that may move is announced when its turn has come, and cold values need the disk.
+        let isAlone = network.holdings.isAnnouncing || network.node.memory.hasTier
+        let countMax = network.node.memory.share(of: .state) / RepairPlan.requestsPerLinkMax / bytesMax
+        var chosen = [0]
+        for (index, state) in link.sending.exports.enumerated().prefix(RepairPlan.requestsPerLinkMax).dropFirst() {
+            guard !isAlone, chosen.count < network.lanes.count, !state.isComplete, state.madeAhead.count < countMax,
+                !executor.isBusy(state.partition)
+            else { continue }
+            chosen.append(index)
+        }
+        for index in chosen { network.holdings.passedOn.insert(link.sending.exports[index].partition) }
+        let output = link.bulk.waiting
+        link.sending.exports.withUnsafeMutableBufferPointer { buffer in
+            let exports = buffer
+            network.lanes.forEach(chosen.count) { item, _ in
+                if item == 0 { return exports[0].write(bytesMax: bytesMax, to: output, executor) }
+                var message = ByteBuffer(capacity: bytesMax)
+                exports[chosen[item]].write(bytesMax: bytesMax, to: &message, executor)
+                exports[chosen[item]].madeAhead.append(message.array)
+            }
+        }
+    }
+}
+
+extension PeerLink.Export {
+    fileprivate mutating func write(
+        bytesMax: Int, to output: UnsafeMutablePointer<ByteBuffer>,
+        _ executor: borrowing Executor<some PartitionLocking>
+    ) {
+        let mark = output.pointee.beginState(request: request, partition: partition)
+        isComplete = executor.export(&export, partition, includesHead: !hasHead, bytesMax: bytesMax, into: output)
+        hasHead = true
+        output.pointee.endState(mark, isLast: isComplete)
     }
 }

@@ -66,6 +66,9 @@ extension PeerLink {
         let partition: Int
         var export: StateExport
         var hasHead = false
+        var isComplete = false
+        /// The messages that were made while earlier states were being sent.
+        var madeAhead: [[UInt8]] = []
     }
 
     /// The downstream's state: how much of the peer's backlog has arrived.
