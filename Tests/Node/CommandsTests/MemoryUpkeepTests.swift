@@ -66,7 +66,8 @@ import Testing
     @Test("A script runs in a cache that is still above its limit, unless nothing can be evicted")
     func script() {
         let harness = NodeHarness(databaseCount: Limits.storedDatabases)
-        _ = harness("CONFIG", "SET", "maxmemory", "1gb")
+        // No upkeep runs here, so the limit has to be small enough for each write to be counted at once.
+        _ = harness("CONFIG", "SET", "maxmemory", "10mb")
         for number in 0..<500 { _ = harness("SET", "\(number)", Self.padding) }
         let script = ["EVAL", "return redis.call('SET', KEYS[1], 1)", "1", "k"]
         _ = harness("CONFIG", "SET", "maxmemory", "100000", "maxmemory-policy", "volatile-lru")
