@@ -1,4 +1,4 @@
-/// What a Redis replica asks of this node.
+/// A Redis replica's request to this node.
 import A2Base
 
 /// The transfer that a client has asked for with REPLCONF and SYNC or PSYNC.

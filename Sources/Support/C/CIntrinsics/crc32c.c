@@ -66,7 +66,7 @@ static int finds_instruction(void) { return (getauxval(AT_HWCAP) & HWCAP_CRC32) 
 enum { stripe_bytes = 256 };
 
 static int has_instruction;
-// What a stripe of zeros makes of each byte of the state. The checksum is linear, so this joins the sums of two stripes.
+// The effect of a stripe of zeros on each byte of the state. The checksum is linear, so this joins the sums of two stripes.
 static uint32_t after_stripe[4][256];
 
 WITH_INSTRUCTION static void make_stripe_tables(void) {

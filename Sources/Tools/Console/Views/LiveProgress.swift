@@ -3,7 +3,7 @@ import A2Base
 import A2OS
 
 struct ScanProgress: Equatable {
-    /// What is being done, such as "comparing partitions".
+    /// The current activity, such as "comparing partitions".
     var activity: String
     var done: Int64
     /// May be an estimate, which `done` can exceed.

@@ -67,7 +67,7 @@ struct ViewDigest: ClusterView {
         return ages.allSatisfy { $0 >= 0 } ? ages.max() : nil
     }
 
-    /// What the nodes' anti-entropy has found. It needs no scan, so it is shown before the comparison begins.
+    /// The results of anti-entropy. They need no scan, so they are shown before the comparison begins.
     static func antiEntropyLines(_ cluster: ClusterReading) -> [ViewLine] {
         let nodes = cluster.nodes.filter(\.isAnswering)
         guard nodes.count > 1 else { return [] }
