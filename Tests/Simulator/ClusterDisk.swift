@@ -113,7 +113,7 @@ struct ClusterDisk {
             if !faults.isEmpty { node.leaveOut(faults) }
         #endif
         for share in 0..<shares {
-            var replayer = LogReplayer<PlainLending>(
+            var replayer = LogReplayer(
                 node: node.node, share: share, of: shares,
                 countsOthers: snapshot?.countsOthers ?? false, nowMilliseconds: nowMilliseconds)
             if let snapshot { replayer.hold(snapshot.holding) }

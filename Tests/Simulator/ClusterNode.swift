@@ -68,7 +68,7 @@ final class ClusterNode {
     }
 
     let core: SimNode
-    let stack: PeerStack<PlainLending>
+    let stack: PeerStack
     let settings: ReplicationSettings
     let life: Int
     var links: [Link] = []
@@ -141,7 +141,7 @@ final class ClusterNode {
             settings.bounds.briefMergeBytesMax = 500
         }
         stack = PeerStack(
-            node: core.node, locking: PlainLending(), settings: settings,
+            node: core.node, locking: .unshared, settings: settings,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),
             random: SeededRandom(seed: random.next()), workers: workers, recovered: recovered)
     }

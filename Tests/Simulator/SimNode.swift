@@ -12,14 +12,6 @@ import A2RESP
 import A2Replication
 import Glibc
 
-/// Takes no locks: the simulator has one thread.
-public struct PlainLending: PartitionLocking {
-    public init() {}
-    public func acquire(_ partition: Int) {}
-    public func release(_ partition: Int) {}
-    public func ticks() -> UInt64 { 0 }
-}
-
 /// A key as clients see it at some time.
 public struct KeyView: Equatable, Sendable {
     public var value: VisibleValue?
@@ -62,9 +54,9 @@ private final class Reader: @unchecked Sendable {
 public final class SimNode {
     public let replica: Replica
     public let node: Node
-    public var executor: Executor<PlainLending>
+    public var executor: Executor
     /// If set, every COPY, RENAME and STORE runs in parts, and this closure is called before the last step of each.
-    public var afterParts: ((inout Executor<PlainLending>) -> Void)?
+    public var afterParts: ((inout Executor) -> Void)?
     /// The time that the node's monotonic clock shows to a command.
     public var monotonicTime: MonotonicTime = .zero
     public private(set) var sent: [SentFrame] = []
@@ -134,7 +126,7 @@ public final class SimNode {
             backlog: Backlog(capacity: backlogBytes, memory: backlogMemory, start: start, log: log),
             statistics: [statistics], process: process)
         executor = Executor(
-            node: node, locking: PlainLending(), statistics: statistics, random: SeededRandom(seed: seed))
+            node: node, locking: .unshared, statistics: statistics, random: SeededRandom(seed: seed))
         #if DEBUG
             executor.rehearsesRollback = true
             executor.compactionRehearsal.isOn = getenv("A2_SIM_MOVE_BLOCKS") != nil

@@ -142,13 +142,12 @@ import Testing
             "Sources/Server/RedisLink/Replicas/ReplicaLink.swift":
                 "a loop hands it to one thread and keeps no reference",
             "Sources/Support/OS/HugePages.swift": "guarded by its lock",
-            "Sources/Support/OS/Lock.swift": "a pthread mutex behind a pointer that never changes",
             "Sources/Data/Backlog/LargeFrames.swift": "bytes that no longer change",
             "Sources/Data/Backlog/Backlog.swift": "positions are atomic, bytes belong to the thread that reserved them",
             "Sources/Support/TLS/TLSContext.swift": "nothing changes it once it is made",
             "Sources/Server/ServerParts/Log/IdentityKeeper.swift": "guarded by its lock",
             "Sources/Server/Server/Log/LogPump.swift": "guarded by its lock",
-            "Sources/Server/Server/Process/PartitionLocks.swift": "the locks themselves",
+            "Sources/Node/Execution/Executor/PartitionLocks.swift": "the locks themselves",
             "Sources/Server/Server/Scripts/ScriptThread.swift":
                 "a job belongs to one thread at a time, and travels by mail",
             "Sources/Server/Server/Peers/DirectLinkTable.swift":

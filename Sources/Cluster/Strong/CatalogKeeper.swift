@@ -146,7 +146,7 @@ public final class CatalogKeeper {
     /// loops have adopted: none runs a command that it admitted under an earlier one. `mayWrite` says whether this loop
     /// may write now.
     public func step(
-        _ executor: inout Executor<some PartitionLocking>, adoptedGeneration: UInt64, mayWrite: Bool, now: MonotonicTime
+        _ executor: inout Executor, adoptedGeneration: UInt64, mayWrite: Bool, now: MonotonicTime
     ) {
         let mayWrite = mayWrite && node.shutGate == nil && !executor.reserved.contains(StoredUsers.partition)
         if mayWrite, !node.isLoading { writeEdits(&executor) }
@@ -197,7 +197,7 @@ public final class CatalogKeeper {
         progress[id].map { $0.stage == .dropped && $0.isPosted } == true
     }
 
-    private func writeEdits(_ executor: inout Executor<some PartitionLocking>) {
+    private func writeEdits(_ executor: inout Executor) {
         if edits.isEmpty { return }
         let client = ScratchClient()
         client.session.pointee.database = StoredUsers.database
@@ -275,7 +275,7 @@ public final class CatalogKeeper {
     // MARK: Voting
 
     private func vote(
-        on entry: KeyspaceCatalog.Entry, _ progress: Progress, _ executor: inout Executor<some PartitionLocking>,
+        on entry: KeyspaceCatalog.Entry, _ progress: Progress, _ executor: inout Executor,
         now: MonotonicTime
     ) {
         let own = node.id
@@ -297,7 +297,7 @@ public final class CatalogKeeper {
     /// This node's vote on a wish; nil while it is undecided. Of two conflicting wishes the one with the lower id waits
     /// and the other is refused, so they cannot wait for each other.
     private func examine(
-        _ entry: KeyspaceCatalog.Entry, _ progress: Progress, _ executor: inout Executor<some PartitionLocking>,
+        _ entry: KeyspaceCatalog.Entry, _ progress: Progress, _ executor: inout Executor,
         now: MonotonicTime
     ) -> KeyspaceVote? {
         guard let definition = entry.definition else { return nil }

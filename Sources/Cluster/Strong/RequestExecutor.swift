@@ -18,7 +18,7 @@ public final class RequestExecutor {
     }
 
     let node: Node
-    var executor: Executor<KeyspaceLocking>
+    var executor: Executor
     /// The frames written since the last entry.
     let frames = FrameBatch()
     public var faults = StrongFaults.injected
@@ -42,7 +42,7 @@ public final class RequestExecutor {
     private static let keptReadBytesMax = 32 << 10
     private static let sliceMicroseconds = 20_000
 
-    public init(node: Node, locking: KeyspaceLocking, statistics: LoopStatistics, random: SeededRandom) {
+    public init(node: Node, locking: PartitionLocks, statistics: LoopStatistics, random: SeededRandom) {
         self.node = node
         restorer = SessionRestorer(node)
         executor = Executor(node: node, locking: locking, statistics: statistics, random: random, batch: frames)

@@ -11,23 +11,6 @@ import A2PeerWire
 @_exported import A2RedisLink
 import A2Strong
 
-public struct HostLocking: PartitionLocking {
-    private let lock: @Sendable (Int) -> Void
-    private let unlock: @Sendable (Int) -> Void
-
-    public init(acquire: @escaping @Sendable (Int) -> Void, release: @escaping @Sendable (Int) -> Void) {
-        lock = acquire
-        unlock = release
-    }
-
-    public func acquire(_ partition: Int) { lock(partition) }
-    public func release(_ partition: Int) { unlock(partition) }
-    public func ticks() -> UInt64 { SystemClock.ticks }
-
-    /// Never succeeds. Only scripts call it, and a transaction of this module already holds all partitions.
-    public func tryAcquire(_ partition: Int) -> Bool { false }
-}
-
 public struct KeyspaceAccess: Sendable {
     /// Sends a call to the owner of a strong keyspace, and waits for the answer. Nil if none came within
     /// strong-timeout.
@@ -53,7 +36,7 @@ public struct KeyspaceAccess: Sendable {
 
 public struct MigrationHost: Sendable {
     public let node: Node
-    let locking: HostLocking
+    let locking: PartitionLocks
     public let keyspaces: KeyspaceAccess
     let clients: ReplicationClients
     let nextClientID: @Sendable () -> UInt64
@@ -72,7 +55,8 @@ public struct MigrationHost: Sendable {
     public var adoptedMigrationGeneration: @Sendable () -> UInt64 = { 0 }
 
     public init(
-        _ node: Node, locking: HostLocking, clients: ReplicationClients, nextClientID: @escaping @Sendable () -> UInt64,
+        _ node: Node, locking: PartitionLocks, clients: ReplicationClients,
+        nextClientID: @escaping @Sendable () -> UInt64,
         spoolDirectory: String, mayWrite: @escaping @Sendable (Int64) -> Bool,
         announceWrites: @escaping @Sendable () -> Void, awaitLoops: @escaping @Sendable () -> Void,
         adoptReader: @escaping @Sendable (Int32) -> Void, keyspaces: KeyspaceAccess = .none
@@ -93,7 +77,7 @@ public struct MigrationHost: Sendable {
     /// client.
     public func adoptStoredSource() { client(replaysPrimary: false).loadSystemDatabases() }
 
-    public func client(replaysPrimary: Bool) -> DirectClient<HostLocking> {
+    public func client(replaysPrimary: Bool) -> DirectClient {
         let client = DirectClient(
             node, locking: locking, random: SeededRandom(seed: Entropy.seed), replaysPrimary: replaysPrimary)
         client.setClock(SystemClock.wallMilliseconds)
@@ -111,7 +95,7 @@ public struct MigrationHost: Sendable {
     /// The log reports as durable only the positions of this node's own writes, so `writeRecord` has to append such a
     /// write after the frames of the peers.
     public func advance(
-        _ pledge: inout Pledge, of partitions: PartitionSet, _ client: DirectClient<HostLocking>,
+        _ pledge: inout Pledge, of partitions: PartitionSet, _ client: DirectClient,
         isPrepared: () -> Bool, writeRecord: () -> Void
     ) -> [VersionVector]? {
         while true {

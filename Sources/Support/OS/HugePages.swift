@@ -7,6 +7,7 @@
 /// There are two kinds of free span, which never coalesce with each other: *used* spans are still resident and are
 /// allocated first; *clean* spans are not resident. A background thread converts between them with `populateAhead`
 /// and `returnExcess`, without the lock, so that allocating and releasing do not wait for the kernel.
+import A2Base
 import A2CLinux
 import Synchronization
 

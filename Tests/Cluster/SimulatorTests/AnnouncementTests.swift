@@ -15,7 +15,7 @@ import Testing
     private static func comeBack(_ entries: [SimEntry], _ desk: Desk) throws -> SimNode {
         let replica = desk.node.replica
         let core = SimNode(replica: replica, counted: [replica], seed: 8, backlogBytes: 1 << 16, keepsLog: true)
-        var replayer = LogReplayer<PlainLending>(
+        var replayer = LogReplayer(
             node: core.node, share: 0, of: 1, countsOthers: false, nowMilliseconds: desk.now)
         for entry in entries { try entry.content.withView { try replayer.replay(kind: entry.kind, $0) } }
         replayer.finish(as: replica, leaseMilliseconds: desk.now)

@@ -84,7 +84,7 @@ import Testing
             keepsLog: true)
     }
 
-    private func replayer(_ node: SimNode, _ now: Int64) -> LogReplayer<PlainLending> {
+    private func replayer(_ node: SimNode, _ now: Int64) -> LogReplayer {
         LogReplayer(node: node.node, share: 0, of: 1, countsOthers: false, nowMilliseconds: now)
     }
 
@@ -319,7 +319,7 @@ import Testing
         if isFrozen { partition.pointee.causal.endWalk() }
 
         let again = self.node()
-        var replayer = LogReplayer<PlainLending>(
+        var replayer = LogReplayer(
             node: again.node, share: 0, of: 1, countsOthers: true, nowMilliseconds: now)
         try state.view.array.withView { bytes throws(ReplayFailure) in try replayer.reload(number, bytes) }
         for entry in node.takeEntries() {

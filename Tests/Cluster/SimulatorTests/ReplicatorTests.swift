@@ -67,8 +67,8 @@ final class Desk {
     }
 
     var moment: Moment { Moment(unixMilliseconds: now, monotonicMilliseconds: monotonic) }
-    var replicator: Replicator<PlainLending> { stack.replicator }
-    var stack: PeerStack<PlainLending> { node.stack }
+    var replicator: Replicator { stack.replicator }
+    var stack: PeerStack { node.stack }
     var network: PeerNetwork { node.network }
 
     func pass(_ milliseconds: Int64) {

@@ -110,7 +110,7 @@ extension NodeHarness {
         _ = harness("HSET", "d1", "g", "a")
         #expect(harness.hits("@g:{a}") == ":1 d1")
         harness.longScripts = .handOver
-        harness.locking.step = 10_000
+        harness.ticks.step = 10_000
         let script = """
             redis.call(\(write))
             redis.pcall('FT.CREATE', 'i', 'PREFIX', 1, 'd', 'SCHEMA', 't', 'TEXT', 'WEIGHT', 2, 'u', 'TEXT', 'NOSTEM',

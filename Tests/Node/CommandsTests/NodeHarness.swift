@@ -9,19 +9,20 @@ import A2Options
 import A2RESP
 import A2TestSupport
 
-/// Takes no locks, because the harness has one thread. Its clock advances by `step`, so a test sets how long commands
-/// seem to take.
-final class TickingLending: PartitionLocking, @unchecked Sendable {
+/// Advances by `step`, so a test sets how long commands seem to take.
+final class SteppingClock: @unchecked Sendable {
     var now: UInt64 = 0
     /// The time that each reading of the clock adds.
     var step: UInt64 = 0
 
-    func acquire(_ partition: Int) {}
-    func release(_ partition: Int) {}
-
-    func ticks() -> UInt64 {
-        now += step
-        return now
+    /// The harness has one thread, so these lock nothing.
+    var locks: PartitionLocks {
+        var locks = PartitionLocks.unshared
+        locks.readTicks = { [self] in
+            now += step
+            return now
+        }
+        return locks
     }
 }
 
@@ -30,10 +31,10 @@ final class NodeHarness {
     private let backlogMemory: UnsafeMutableRawPointer
     private static let stride = (MemoryLayout<Partition>.size + 63) & ~63
     private let partitions: PartitionArray
-    var executor: Executor<TickingLending>
+    var executor: Executor
     private let reply: UnsafeMutablePointer<ReplyWriter>
     let session: UnsafeMutablePointer<Session>
-    let locking = TickingLending()
+    let ticks = SteppingClock()
     let node: Node
     /// The last reply passed its limit: a server would disconnect the client.
     private(set) var hasOverflowed = false
@@ -64,7 +65,7 @@ final class NodeHarness {
             backlog: Backlog(capacity: 1 << 20, memory: backlogMemory, log: log), statistics: [statistics],
             settings: settings,
             identity: NodeIdentity(), process: process)
-        executor = Executor(node: node, locking: locking, statistics: statistics, random: SeededRandom(seed: seed))
+        executor = Executor(node: node, locking: ticks.locks, statistics: statistics, random: SeededRandom(seed: seed))
         executor.context.pointee.nowMilliseconds = 1_800_000_000_000
         session = .allocate(capacity: 1)
         session.initialize(to: Session(id: 7, isAuthenticated: settings.text(.requirepass).isEmpty))

@@ -25,7 +25,7 @@ import Testing
         settings.set(.enableDebugCommand, .text("yes"), from: .configSet)
         settings.set(.slowlogLogSlowerThan, .integer(0), from: .configSet)
         harness = NodeHarness(settings: settings, databaseCount: Limits.storedDatabases)
-        harness.locking.step = 1
+        harness.ticks.step = 1
         #expect(harness("ACL", "SETUSER", "owner", "on", ">password", "~*", "+@all") == "+OK")
     }
 

@@ -6,7 +6,7 @@ import Testing
     private func harness(limitMilliseconds: Int) -> NodeHarness {
         let harness = NodeHarness()
         #expect(harness("CONFIG", "SET", "script-time-limit", "\(limitMilliseconds)") == "+OK")
-        harness.locking.step = 1_000_000
+        harness.ticks.step = 1_000_000
         return harness
     }
 
@@ -90,7 +90,7 @@ import Testing
 
     @Test("The time limit of a library holds in long instructions") func slowLibrary() {
         let harness = harness(limitMilliseconds: 0)
-        harness.locking.step *= 50
+        harness.ticks.step *= 50
         let text = Self.library("slow", Self.long + Self.repeated("x = s + 0 ", 250))
         #expect(harness("FUNCTION", "LOAD", text).contains("FUNCTION LOAD timeout"))
     }
@@ -106,9 +106,9 @@ import Testing
         #expect(harness("FUNCTION", "LOAD", "REPLACE", slow) == "")
         #expect(harness.run([Array("FUNCTION".utf8), Array("RESTORE".utf8), payload, Array("FLUSH".utf8)]) == [])
         for _ in 0..<3 { #expect(harness("FCALL", "slow", "0") == "") }
-        let before = harness.locking.now
+        let before = harness.ticks.now
         #expect(harness("FCALL", "slow", "0") == "")
-        #expect(harness.locking.now - before < 10 * harness.locking.step, "the loop tries again for ever")
+        #expect(harness.ticks.now - before < 10 * harness.ticks.step, "the loop tries again for ever")
         #expect(harness("FCALL", "l7", "0") == ":1")
         harness.longScripts = .runHere
         #expect(harness("FCALL", "slow", "0") == ":1")

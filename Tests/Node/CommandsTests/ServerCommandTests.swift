@@ -176,20 +176,20 @@ struct ConfigurationCommandTests {
     func slowLog() {
         let harness = NodeHarness()
         _ = harness("CONFIG", "SET", "slowlog-log-slower-than", "10", "slowlog-max-len", "3")
-        harness.locking.step = 9_999
+        harness.ticks.step = 9_999
         _ = harness("ECHO", "fast")
         #expect(harness("SLOWLOG", "LEN") == ":0")
-        harness.locking.step = 10_000
+        harness.ticks.step = 10_000
         _ = harness("ECHO", String(repeating: "x", count: 130))
-        harness.locking.step = 0
+        harness.ticks.step = 0
         let first = harness("SLOWLOG", "GET")
         #expect(first.hasPrefix("*1 *6 :0 :1800000000 :10 *2 $4 ECHO $146 xxx"), "\(first)")
         #expect(first.hasSuffix("xxx... (2 more bytes) $14 127.0.0.1:5000 $0 "), "\(first)")
-        harness.locking.step = 20_000
+        harness.ticks.step = 20_000
         _ = harness("AUTH", "default", "secret")
         _ = harness("CONFIG", "SET", "requirepass", "")
         _ = harness("HELLO", "2", "AUTH", "default", "secret")
-        harness.locking.step = 0
+        harness.ticks.step = 0
         let text = harness("SLOWLOG", "GET", "-1")
         #expect(text.hasPrefix("*3"))
         #expect(!text.contains("secret"))
@@ -249,9 +249,9 @@ struct ConfigurationCommandTests {
         for key in ["a", "b", "c"] { _ = harness("SET", key, "value") }
         _ = harness("CONFIG", "SET", "maxmemory", "1", "maxmemory-policy", "allkeys-random")
         _ = harness("CONFIG", "SET", "latency-monitor-threshold", "5", "slowlog-log-slower-than", "-1")
-        harness.locking.step = 7_000_000
+        harness.ticks.step = 7_000_000
         _ = harness("SET", "d", "value")
-        harness.locking.step = 0
+        harness.ticks.step = 0
         #expect(harness("LATENCY", "HISTORY", "eviction-cycle") == "*1 *2 :1800000000 :7")
         // Even empty tables exceed a maxmemory of one byte, so the write is refused after the eviction.
         #expect(harness.node.memory.writesRefused.load(ordering: .relaxed) == 1)
@@ -287,10 +287,10 @@ struct ConfigurationCommandTests {
         _ = harness("CONFIG", "SET", "latency-monitor-threshold", "5", "slowlog-log-slower-than", "-1")
         for (second, milliseconds) in [(0, 4), (0, 6), (0, 9), (0, 7), (1, 5)] {
             harness.nowMilliseconds = 1_800_000_000_000 + Int64(second) * 1000
-            harness.locking.step = UInt64(milliseconds) * 1_000_000
+            harness.ticks.step = UInt64(milliseconds) * 1_000_000
             _ = harness("ECHO", "x")
         }
-        harness.locking.step = 0
+        harness.ticks.step = 0
         #expect(harness("LATENCY", "HISTORY", "fast-command") == "*2 *2 :1800000000 :9 *2 :1800000001 :5")
         #expect(harness("LATENCY", "LATEST") == "*1 *4 $12 fast-command :1800000001 :5 :9")
         #expect(harness("LATENCY", "RESET", "command", "fast-command") == ":1")

@@ -74,7 +74,7 @@ final class StrongHarness {
         base.node.cluster.keyspaces.adopt(catalog)
         for number in 0..<count {
             let random = SeededRandom(seed: UInt64(number))
-            let locking = KeyspaceLocking(base.locking)
+            let locking = base.ticks.locks.ofKeyspaceRunner
             voters.append(
                 Voter(RequestExecutor(node: base.node, locking: locking, statistics: statistics, random: random)))
             voters[number].executor.faults = faults

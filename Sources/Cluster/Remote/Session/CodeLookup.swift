@@ -29,7 +29,7 @@ struct CodeLookup {
     }
 
     mutating func need(
-        of call: ScriptCall, _ arguments: Arguments, _ executor: inout Executor<some PartitionLocking>
+        of call: ScriptCall, _ arguments: Arguments, _ executor: inout Executor
     ) -> Need {
         let node = executor.node
         if generation != node.scripts.generation || loaded.count > Self.loadedMax {

@@ -127,7 +127,7 @@ public final class RemoteBatch {
     func append(
         for destination: Destination, command: Command.Reference, arguments: Arguments,
         session: UnsafeMutablePointer<Session>, reply: UnsafeMutablePointer<ReplyWriter>,
-        code: inout CodeLookup, executor: inout Executor<some PartitionLocking>
+        code: inout CodeLookup, executor: inout Executor
     ) {
         var item = Item(firstPiece: pieces.count, merge: .single)
         let flags: ItemFlags = session.pointee.tracking?.remembersReads == true ? .isTracked : []
@@ -191,7 +191,7 @@ public final class RemoteBatch {
 
     private func appendIndexCall(
         _ command: Command.Reference, _ arguments: Arguments, session: UnsafeMutablePointer<Session>,
-        executor: borrowing Executor<some PartitionLocking>
+        executor: borrowing Executor
     ) -> ReplyMerge {
         isComplete = true
         context.strongConverted = executor.node.cluster.keyspaces.contents.strongConverted
@@ -266,7 +266,7 @@ public final class RemoteBatch {
 
     private func appendKeyed(
         _ target: Target, command: Command.Reference, arguments: Arguments, flags: ItemFlags,
-        session: UnsafeMutablePointer<Session>, code: inout CodeLookup, executor: inout Executor<some PartitionLocking>
+        session: UnsafeMutablePointer<Session>, code: inout CodeLookup, executor: inout Executor
     ) {
         var piece = Piece(bytes: body.count..<body.count, target: target, mayWrite: command.pointee.flags.mayWrite)
         let isWatching = session.pointee.watch != nil
@@ -321,7 +321,7 @@ public final class RemoteBatch {
 
     private func appendCommand(
         _ command: Command.Reference, arguments: Arguments, code: inout CodeLookup,
-        executor: inout Executor<some PartitionLocking>
+        executor: inout Executor
     ) {
         guard command.pointee.flags.contains(.runsScript), let call = try? ScriptCall(command, arguments) else {
             return body.append(command: arguments)

@@ -60,7 +60,7 @@ public final class RemoteSession {
     /// Appends a command whose route is `forward`.
     public func append(
         _ command: Command.Reference, _ arguments: Arguments, for destination: Destination, from caller: Caller,
-        executor: inout Executor<some PartitionLocking>
+        executor: inout Executor
     ) {
         let session = caller.session
         let batch = open?.batch ?? openBatch(for: .commands, caller)
@@ -83,7 +83,7 @@ public final class RemoteSession {
     @inline(__always)
     public func appendPlainly(
         _ command: Command.Reference, _ arguments: Arguments, from caller: Caller,
-        executor: inout Executor<some PartitionLocking>
+        executor: inout Executor
     ) -> Bool {
         guard let batch = open?.batch, batch.isOfPlainSession, caller.session.pointee.transaction == nil,
             !command.pointee.flags.contains(.blocking),

@@ -45,10 +45,10 @@ private struct RoundAnswers {
     }
 }
 
-final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
+final class AntiEntropy: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.digestRequest, .digestReply, .keyStatesRequest, .keyStates]
-    let replicator: Replicator<Locking>
+    let replicator: Replicator
     var surveys = SurveyScheduler()
     var comparisons = KeyComparisons()
     var disputes = Disputes()
@@ -61,7 +61,7 @@ final class AntiEntropy<Locking: PartitionLocking>: PeerProtocol {
     private let quarantined: PartitionSet
     private lazy var repairsDue = network.now.monotonic + 60_000
 
-    init(_ replicator: Replicator<Locking>) {
+    init(_ replicator: Replicator) {
         network = replicator.network
         self.replicator = replicator
         var quarantined = PartitionSet()

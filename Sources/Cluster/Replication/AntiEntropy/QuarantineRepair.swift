@@ -16,11 +16,11 @@ import A2NodeState
 import A2PeerWire
 import A2RESP
 
-final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
+final class QuarantineRepair: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = []
-    private let replicator: Replicator<Locking>
-    private let freshness: FreshnessCheck<Locking>
+    private let replicator: Replicator
+    private let freshness: FreshnessCheck
     private var due = MonotonicTime.distantFuture
     private var nextAdoption = MonotonicTime.distantPast
     /// The skipped writes and the open links at the time when the node last began to catch up.
@@ -31,7 +31,7 @@ final class QuarantineRepair<Locking: PartitionLocking>: PeerProtocol {
     private static var loggedKeysMax: Int { 20 }
     private static var pollMilliseconds: Int64 { 50 }
 
-    init(_ replicator: Replicator<Locking>, _ freshness: FreshnessCheck<Locking>) {
+    init(_ replicator: Replicator, _ freshness: FreshnessCheck) {
         self.freshness = freshness
         network = replicator.network
         self.replicator = replicator

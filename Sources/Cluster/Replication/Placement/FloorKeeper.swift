@@ -11,10 +11,10 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
+final class FloorKeeper: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.floors]
-    private let replicator: Replicator<Locking>
+    private let replicator: Replicator
     /// By partition, a higher floor that holds here once the copy has these versions.
     private var pendingFloors: [Int: (floor: Stamp, versions: VersionVector)] = [:]
     private var announced: [Int: Stamp] = [:]
@@ -23,7 +23,7 @@ final class FloorKeeper<Locking: PartitionLocking>: PeerProtocol {
     private var nextWrite = MonotonicTime.distantPast
     private var durable: DurableProgress<Floors>
 
-    init(_ replicator: Replicator<Locking>) {
+    init(_ replicator: Replicator) {
         self.replicator = replicator
         network = replicator.network
         network.holdings.floors = network.holdings.durableFloors

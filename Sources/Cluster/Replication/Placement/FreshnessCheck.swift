@@ -15,7 +15,7 @@ import A2PeerWire
 private let lagMillisecondsMax: Int64 = 1000
 private let reviewMilliseconds: Int64 = 10
 
-final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
+final class FreshnessCheck: PeerProtocol {
     private struct Question {
         let round: UInt64
         let link: Int
@@ -26,7 +26,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
 
     let network: PeerNetwork
     let kinds: [MessageKind] = []
-    private let replicator: Replicator<Locking>
+    private let replicator: Replicator
     private var questions: [Replica: Question] = [:]
     private var caughtUpWith: Set<Replica> = []
     /// With full copies, the node catches up in rounds, each of which fetches the writes made before its start. This is
@@ -47,7 +47,7 @@ final class FreshnessCheck<Locking: PartitionLocking>: PeerProtocol {
     private var lastRound: UInt64 = 1 << 62
     private var nextReview = MonotonicTime.distantPast
 
-    init(_ replicator: Replicator<Locking>) {
+    init(_ replicator: Replicator) {
         self.replicator = replicator
         network = replicator.network
         network.counters.freshness = .behindSinceStart

@@ -24,9 +24,9 @@ struct LeavingTimes {
     var awaitingQuotas = PartitionSet()
 }
 
-struct MoveReview<Locking: PartitionLocking> {
-    private let replicator: Replicator<Locking>
-    private let quotas: QuotaExchange<Locking>
+struct MoveReview {
+    private let replicator: Replicator
+    private let quotas: QuotaExchange
     private let network: PeerNetwork
     /// By partition, the nodes of this region that should hold it; empty without a plan.
     private let plan: [[UInt8]]
@@ -37,7 +37,7 @@ struct MoveReview<Locking: PartitionLocking> {
 
     private static var fillingMax: Int { 4 }
 
-    init(_ replicator: Replicator<Locking>, quotas: QuotaExchange<Locking>, plan: [[UInt8]]) {
+    init(_ replicator: Replicator, quotas: QuotaExchange, plan: [[UInt8]]) {
         let network = replicator.network
         self.replicator = replicator
         self.quotas = quotas

@@ -11,14 +11,14 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-final class Moves<Locking: PartitionLocking>: PeerProtocol {
+final class Moves: PeerProtocol {
     /// Why the partitions on the disk may be incomplete or outdated.
     private enum Doubt { case restored, forgotten }
 
     let network: PeerNetwork
     let kinds: [MessageKind] = [.holding]
-    private let replicator: Replicator<Locking>
-    private let quotas: QuotaExchange<Locking>
+    private let replicator: Replicator
+    private let quotas: QuotaExchange
     private let exchange: HoldingExchange
     private var doubt: Doubt?
     private var plan: [[UInt8]] = []
@@ -40,7 +40,7 @@ final class Moves<Locking: PartitionLocking>: PeerProtocol {
     private static var reviewMilliseconds: Int64 { 10 }
     private static var discardSlicesPerTurn: Int { 16 }
 
-    init(_ replicator: Replicator<Locking>, quotas: QuotaExchange<Locking>, recovered: RecoveredState) {
+    init(_ replicator: Replicator, quotas: QuotaExchange, recovered: RecoveredState) {
         self.replicator = replicator
         self.quotas = quotas
         network = replicator.network

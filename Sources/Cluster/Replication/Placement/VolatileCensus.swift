@@ -21,19 +21,19 @@ struct VolatileCensus {
     private static var slicesPerReview: Int { 8 }
 
     /// Whether the keys with a TTL take more than `bytes`. Nil while too few partitions have been counted.
-    mutating func exceeds<Locking>(bytes: Int, in own: Holding, _ replicator: Replicator<Locking>) -> Bool? {
+    mutating func exceeds(bytes: Int, in own: Holding, _ replicator: Replicator) -> Bool? {
         let now = replicator.network.now.monotonic
         outdated = now < nextRound ? outdated.intersection(own.held) : own.held
         if !outdated.isEmpty { nextRound = now + Self.pauseMilliseconds }
         var uncounted = own.held.array.filter { counts[$0]?.phase != own[$0] }
-        var bucketsLeft = Self.slicesPerReview * Executor<Locking>.walkBucketsMax
+        var bucketsLeft = Self.slicesPerReview * Executor.walkBucketsMax
         if let current, own[current.partition] != current.phase { self.current = nil }
         while bucketsLeft > 0, let index = current?.partition ?? uncounted.first ?? outdated.array.first {
             var count = current?.count ?? VolatileCount()
-            var sliceLeft = Executor<Locking>.walkBucketsMax
+            var sliceLeft = Executor.walkBucketsMax
             let partition = replicator.node.partitions[index]
             let total = replicator.executor.slice(of: index) { count.step(&partition.pointee, bucketsLeft: &sliceLeft) }
-            bucketsLeft -= Executor<Locking>.walkBucketsMax - sliceLeft
+            bucketsLeft -= Executor.walkBucketsMax - sliceLeft
             current = total == nil ? (index, own[index], count) : nil
             guard let total else { continue }
             counts[index] = (total, own[index])

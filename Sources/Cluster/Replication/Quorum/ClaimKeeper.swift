@@ -16,7 +16,7 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
+final class ClaimKeeper: PeerProtocol {
     private struct Row: Hashable {
         let replica: Replica
         let incarnation: UInt128
@@ -24,8 +24,8 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
 
     let network: PeerNetwork
     let kinds: [MessageKind] = []
-    private let replicator: Replicator<Locking>
-    private let polls: VersionPolls<Locking>
+    private let replicator: Replicator
+    private let polls: VersionPolls
     private let reading: QuorumRound
     private let writingBack: QuorumRound
     /// By partition, the reads that have succeeded. Each counts once the log is durable up to its position.
@@ -42,7 +42,7 @@ final class ClaimKeeper<Locking: PartitionLocking>: PeerProtocol {
     /// A poll is restarted after this long, in case one of its answers names writes that have since been lost.
     private static var pollMillisecondsMax: Int64 { 15_000 }
 
-    init(_ replicator: Replicator<Locking>, _ polls: VersionPolls<Locking>, recovered: RecoveredState) {
+    init(_ replicator: Replicator, _ polls: VersionPolls, recovered: RecoveredState) {
         network = replicator.network
         self.replicator = replicator
         self.polls = polls

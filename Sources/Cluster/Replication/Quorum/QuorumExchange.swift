@@ -28,16 +28,16 @@ private struct WaitingCommand {
     let deliver: (QuorumOutcome) -> Void
 }
 
-final class QuorumExchange<Locking: PartitionLocking>: PeerProtocol {
+final class QuorumExchange: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = []
-    private let polls: VersionPolls<Locking>
+    private let polls: VersionPolls
     private var unasked: [WaitingCommand] = []
     /// The commands that wait to catch up before they run, grouped by round. The commands of one turn share a round.
     private var reads: [(round: QuorumRound, commands: [WaitingCommand])] = []
     private var writes: [(command: WaitingCommand, position: UInt64)] = []
 
-    init(_ polls: VersionPolls<Locking>) {
+    init(_ polls: VersionPolls) {
         network = polls.network
         self.polls = polls
     }

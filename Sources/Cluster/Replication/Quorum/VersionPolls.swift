@@ -16,17 +16,17 @@ import A2PeerWire
 private let repairDelayMilliseconds: Int64 = 50
 private let repeatMilliseconds: Int64 = 250
 
-final class VersionPolls<Locking: PartitionLocking>: PeerProtocol {
+final class VersionPolls: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.quorumQuestion, .quorumAnswer]
     /// True if the disk may have lost acknowledged writes, and this node's claims do not record that yet.
     var distrustsClaims = false
-    private let replicator: Replicator<Locking>
+    private let replicator: Replicator
     private var region = QuorumRegion()
     private var rounds: [QuorumRound] = []
     private var lastNumber: UInt64 = 0
 
-    init(_ replicator: Replicator<Locking>) {
+    init(_ replicator: Replicator) {
         network = replicator.network
         self.replicator = replicator
     }

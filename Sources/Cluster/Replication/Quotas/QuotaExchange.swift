@@ -15,7 +15,7 @@ private let keysPerTickMax = 1024
 private let partitionsPerTick = Slots.partitionCount / 8
 private let waitingMessagesMax = 4096
 
-final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
+final class QuotaExchange: PeerProtocol {
     /// The keys whose clients asked for tokens just before a long script parked their partition. They are handled once
     /// the script has ended.
     private var parkedCalls: [DatabaseKey] = []
@@ -24,7 +24,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     let kinds: [MessageKind] = [.quotas]
     /// The exchange needs the replicator because transfers of tokens are replicated writes, and a share depends on
     /// which of them have arrived.
-    let replicator: Replicator<Locking>
+    let replicator: Replicator
     var shares: Shares
     var copies: QuotaHolders
 
@@ -38,7 +38,7 @@ final class QuotaExchange<Locking: PartitionLocking>: PeerProtocol {
     /// By link number, the unsent quota messages. Each waits until the link has sent the backlog up to its position.
     private var outboxes: [Int: [(position: UInt64, message: QuotaMessage)]] = [:]
 
-    init(_ replicator: Replicator<Locking>, meters: RecoveredState.Meters) {
+    init(_ replicator: Replicator, meters: RecoveredState.Meters) {
         network = replicator.network
         self.replicator = replicator
         shares = Shares(roster: QuotaRoster(alone: replicator.node.id, isAdmitted: false), meters: meters)

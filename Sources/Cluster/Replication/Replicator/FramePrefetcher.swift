@@ -11,11 +11,11 @@ struct FramePrefetcher {
 
     /// Call before each frame, with the stream from that frame on. Invalid input is left to the caller's own decoding.
     @inline(__always)
-    mutating func prepare(_ frames: ByteView, _ partitions: PartitionArray, _ locking: some PartitionLocking) {
+    mutating func prepare(_ frames: ByteView, _ partitions: PartitionArray, _ locking: PartitionLocks) {
         if frames.count <= unseenByteCount { prefetch(frames, partitions, locking) }
     }
 
-    private mutating func prefetch(_ frames: ByteView, _ partitions: PartitionArray, _ locking: some PartitionLocking) {
+    private mutating func prefetch(_ frames: ByteView, _ partitions: PartitionArray, _ locking: PartitionLocks) {
         var rest = frames
         Self.prefetch(partitions, locking) {
             guard let frame = FrameCodec.peek(rest) else { return nil }
@@ -29,7 +29,7 @@ struct FramePrefetcher {
     /// Prefetches the keys of as many frames as can overlap, which it takes from `next`.
     @inline(__always)
     static func prefetch(
-        _ partitions: PartitionArray, _ locking: some PartitionLocking,
+        _ partitions: PartitionArray, _ locking: PartitionLocks,
         next: () -> (partition: Int, records: ByteView, byteCount: Int)?
     ) {
         var keys = InlineArray<16, (partition: Int, database: Int, hash: UInt64)>(repeating: (0, 0, 0))

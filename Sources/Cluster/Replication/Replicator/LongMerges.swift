@@ -48,7 +48,7 @@ struct ArrivedState {
     let source: (phase: HoldingPhase, floor: Stamp)?
 }
 
-final class LongMerges<Locking: PartitionLocking> {
+final class LongMerges {
     enum Outcome {
         case frame(partition: Int, Stamp, MergeOutcome)
         case state(ArrivedState, JoinReport)
@@ -64,10 +64,10 @@ final class LongMerges<Locking: PartitionLocking> {
 
     /// From `start` until `wait` has seen the job end, only the slot's thread uses its executor and its outcome.
     private final class Slot {
-        var executor: Executor<Locking>
+        var executor: Executor
         var outcome: Outcome?
 
-        init(_ executor: consuming Executor<Locking>) { self.executor = executor }
+        init(_ executor: consuming Executor) { self.executor = executor }
     }
 
     private let workers: PeerWorkers
@@ -102,7 +102,7 @@ final class LongMerges<Locking: PartitionLocking> {
     /// The wait makes a peer that sends many such frames send them no faster than they are merged.
     func merge(
         _ frame: LargeBody, _ header: FrameHeader, staged: StagedFrame?, patienceMilliseconds: Int?,
-        beside main: inout Executor<Locking>
+        beside main: inout Executor
     ) -> MergeOutcome? {
         let job = Job(partition: header.partition, peer: header.origin, stateBytes: nil)
         let slot = start(job, beside: &main) { executor in
@@ -117,13 +117,13 @@ final class LongMerges<Locking: PartitionLocking> {
     }
 
     /// Starts to join a state. A slot must be free.
-    func join(_ state: ArrivedState, limit: Stamp, adoptsOwnWrites: Bool, beside main: inout Executor<Locking>) {
+    func join(_ state: ArrivedState, limit: Stamp, adoptsOwnWrites: Bool, beside main: inout Executor) {
         let job = Job(partition: state.partition, peer: state.sender, stateBytes: state.body.view.count)
         _ = start(job, beside: &main) { .state(state, $0.join(state, limit: limit, adoptsOwnWrites: adoptsOwnWrites)) }
     }
 
     /// Takes the outcome of one merge that has ended, and so takes its partition back.
-    func takeOutcome(beside main: inout Executor<Locking>) -> Outcome? {
+    func takeOutcome(beside main: inout Executor) -> Outcome? {
         if lent.isEmpty { return nil }
         return jobs.indices.first { jobs[$0] != nil && workers.wait($0, 0) != nil }.flatMap {
             finish($0, beside: &main)
@@ -141,7 +141,7 @@ final class LongMerges<Locking: PartitionLocking> {
     }
 
     private func start(
-        _ job: Job, beside main: inout Executor<Locking>, _ body: @escaping (inout Executor<Locking>) -> Outcome
+        _ job: Job, beside main: inout Executor, _ body: @escaping (inout Executor) -> Outcome
     ) -> Int {
         guard let index = jobs.firstIndex(where: { $0 == nil }), !lent.contains(job.partition) else {
             preconditionFailure("a long merge has no slot, or its partition is lent already")
@@ -160,7 +160,7 @@ final class LongMerges<Locking: PartitionLocking> {
         return index
     }
 
-    private func finish(_ index: Int, beside main: inout Executor<Locking>) -> Outcome? {
+    private func finish(_ index: Int, beside main: inout Executor) -> Outcome? {
         guard let job = jobs[index].take() else { return nil }
         lent.remove(job.partition)
         main.keepOut(of: lent)

@@ -36,13 +36,13 @@ private struct FramePlace {
     let partition: UInt16
 }
 
-private final class Lane<Locking: PartitionLocking> {
-    var executor: Executor<Locking>
+private final class Lane {
+    var executor: Executor
     private var places: [FramePlace] = []
     /// The byte ranges of the frames that this lane has left to the peer thread.
     private(set) var left: [Range<Int>] = []
 
-    init(_ executor: consuming Executor<Locking>) { self.executor = executor }
+    init(_ executor: consuming Executor) { self.executor = executor }
 
     func select(from all: [FramePlace], lane: Int, of count: Int) {
         places.removeAll(keepingCapacity: true)
@@ -79,7 +79,7 @@ private final class Lane<Locking: PartitionLocking> {
     }
 }
 
-final class ParallelMerge<Locking: PartitionLocking> {
+final class ParallelMerge {
     struct Outcome {
         /// The length of the whole frames at the start of the batch.
         let byteCount: Int
@@ -90,7 +90,7 @@ final class ParallelMerge<Locking: PartitionLocking> {
 
     private let threads: Lanes
     private let framesPerLaneMin: Int
-    private var lanes: [Lane<Locking>] = []
+    private var lanes: [Lane] = []
     private var places: [FramePlace] = []
 
     /// Checking and copying this many bytes takes about as long as merging one small frame.
@@ -103,7 +103,7 @@ final class ParallelMerge<Locking: PartitionLocking> {
 
     /// Merges the batch's whole frames in lanes. Returns nil, with nothing merged, if the batch has too little work or
     /// too few partitions for two lanes.
-    func merge(_ batch: ByteView, beside main: inout Executor<Locking>, rules: LaneRules) -> Outcome? {
+    func merge(_ batch: ByteView, beside main: inout Executor, rules: LaneRules) -> Outcome? {
         var partitions = PartitionSet()
         var end = 0
         places.removeAll(keepingCapacity: true)

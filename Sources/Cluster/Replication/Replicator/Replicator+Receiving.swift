@@ -180,9 +180,6 @@ extension Replicator {
     }
 
     /// Applies a frame, or holds it. Returns false if the link must close.
-    ///
-    /// Inlined, because each function that uses the executor looks up its generic type first.
-    @inline(always)
     private func accept(
         _ header: FrameHeader, records: ByteView, bytes: ByteView, link: PeerLink, now: Moment
     ) -> Bool {

@@ -12,7 +12,7 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-final class Replicator<Locking: PartitionLocking>: PeerProtocol {
+final class Replicator: PeerProtocol {
     let network: PeerNetwork
     let followsStream = true
     let kinds: [MessageKind] = [
@@ -20,7 +20,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
         .statePhase, .acknowledgementRequest, .relay,
     ]
     /// The peer thread's only executor. The protocols that build on replication use it too.
-    var executor: Executor<Locking>
+    var executor: Executor
 
     var stability = Stability()
     /// For each replica, the fence up to which all its frames have been applied here, in all partitions.
@@ -48,8 +48,8 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     /// The frames of the message that is being made.
     var outgoing = ByteBuffer()
     /// Nil on a node with one thread.
-    let parallel: ParallelMerge<Locking>?
-    let longMerges: LongMerges<Locking>
+    let parallel: ParallelMerge?
+    let longMerges: LongMerges
     var staged = StagedFrames()
     var held: HeldFrames
     /// The partitions whose frames are held because the partition was busy, or because a long merge found no free slot.
@@ -61,7 +61,7 @@ final class Replicator<Locking: PartitionLocking>: PeerProtocol {
     var handOver: FinalDelivery?
 
     init(
-        _ network: PeerNetwork, executor: consuming Executor<Locking>, workers: PeerWorkers, recovered: RecoveredState
+        _ network: PeerNetwork, executor: consuming Executor, workers: PeerWorkers, recovered: RecoveredState
     ) {
         let framesPerLaneMin = network.settings.bounds.framesPerLaneMin
         parallel = workers.lanes.count > 1 ? ParallelMerge(workers.lanes, framesPerLaneMin: framesPerLaneMin) : nil

@@ -14,7 +14,7 @@ struct StagedFrames {
     /// Stages the records of a link's current frame that have arrived, if it replaces a collection.
     mutating func stage(
         _ records: ByteView, stamp: Stamp, partition: Int, link: Int,
-        _ executor: borrowing Executor<some PartitionLocking>
+        _ executor: borrowing Executor
     ) {
         guard let frame = take(records, stamp: stamp, partition: partition, link: link, executor) else { return }
         frames.append((link, frame))
@@ -25,7 +25,7 @@ struct StagedFrames {
     /// caller has to discard it.
     mutating func take(
         _ records: ByteView, stamp: Stamp, partition: Int, link: Int,
-        _ executor: borrowing Executor<some PartitionLocking>
+        _ executor: borrowing Executor
     ) -> StagedFrame? {
         let index = frames.firstIndex {
             $0.link == link && $0.frame.stamp == stamp && $0.frame.partitionIndex == partition
@@ -35,7 +35,7 @@ struct StagedFrames {
     }
 
     mutating func discard(
-        _ executor: borrowing Executor<some PartitionLocking>, where isOver: (_ link: Int, _ partition: Int) -> Bool
+        _ executor: borrowing Executor, where isOver: (_ link: Int, _ partition: Int) -> Bool
     ) {
         for (index, (link, frame)) in frames.enumerated().reversed() {
             if let link, !isOver(link, frame.partitionIndex) { continue }

@@ -27,7 +27,7 @@ struct StateService {
     }
 
     /// Sends one message of the oldest requested state. Returns whether there was one.
-    func serve(_ link: PeerLink, _ executor: borrowing Executor<some PartitionLocking>) -> Bool {
+    func serve(_ link: PeerLink, _ executor: borrowing Executor) -> Bool {
         guard !link.sending.exports.isEmpty else { return false }
         let request = link.sending.exports[0].request
         let partition = link.sending.exports[0].partition
@@ -62,7 +62,7 @@ struct StateService {
     }
 
     /// Writes the next message of the first state to the bulk channel, and keeps one of each later state.
-    private func exportNext(_ link: PeerLink, _ executor: borrowing Executor<some PartitionLocking>) {
+    private func exportNext(_ link: PeerLink, _ executor: borrowing Executor) {
         let bytesMax = network.settings.bounds.stateMessageBytesMax
         // The phase of a partition that may move is announced when its turn has come, and cold values need the disk.
         let isAlone = network.holdings.isAnnouncing || network.node.memory.hasTier
@@ -91,7 +91,7 @@ struct StateService {
 extension PeerLink.Export {
     fileprivate mutating func write(
         bytesMax: Int, to output: UnsafeMutablePointer<ByteBuffer>,
-        _ executor: borrowing Executor<some PartitionLocking>
+        _ executor: borrowing Executor
     ) {
         let mark = output.pointee.beginState(request: request, partition: partition)
         isComplete = executor.export(&export, partition, includesHead: !hasHead, bytesMax: bytesMax, into: output)

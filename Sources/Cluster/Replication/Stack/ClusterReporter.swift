@@ -12,11 +12,11 @@ private let reportMilliseconds: Int64 = 100
 /// been back for this long.
 private let returnMilliseconds: Int64 = 2000
 
-final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
+final class ClusterReporter: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = []
     let fitness: FitnessExchange
-    private let replicator: Replicator<Locking>
+    private let replicator: Replicator
     private var eviction = EvictionWatch()
     private var seniority = Seniority()
     private var start: MonotonicTime?
@@ -26,7 +26,7 @@ final class ClusterReporter<Locking: PartitionLocking>: PeerProtocol {
     /// A quiet node puts the next report off until this time, unless frames come or go.
     private var quietUntil: MonotonicTime = .zero
 
-    init(_ replicator: Replicator<Locking>) {
+    init(_ replicator: Replicator) {
         network = replicator.network
         self.replicator = replicator
         fitness = FitnessExchange(network)

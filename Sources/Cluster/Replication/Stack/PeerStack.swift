@@ -11,27 +11,28 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-public final class PeerStack<Locking: PartitionLocking> {
+public final class PeerStack {
     public let network: PeerNetwork
-    let replicator: Replicator<Locking>
-    let moves: Moves<Locking>
-    private let antiEntropy: AntiEntropy<Locking>
-    private let quarantineRepair: QuarantineRepair<Locking>
-    private let quotas: QuotaExchange<Locking>
+    let replicator: Replicator
+    let moves: Moves
+    private let antiEntropy: AntiEntropy
+    private let quarantineRepair: QuarantineRepair
+    private let quotas: QuotaExchange
     private let pubSub: PubSubExchange
-    private let reads: ReadExchange<Locking>
-    private let claims: ClaimKeeper<Locking>
+    private let reads: ReadExchange
+    private let claims: ClaimKeeper
     private let health: HealthExchange
-    private let quorums: QuorumExchange<Locking>
-    private let freshness: FreshnessCheck<Locking>
-    private let floors: FloorKeeper<Locking>
+    private let quorums: QuorumExchange
+    private let freshness: FreshnessCheck
+    private let floors: FloorKeeper
     private let planFollower: PlanFollower
     private let formatLevels: FormatLevelKeeper
-    private let reporter: ClusterReporter<Locking>
+    private let reporter: ClusterReporter
     private var schedule = TurnSchedule()
 
     public init(
-        node: Node, locking: Locking, settings: ReplicationSettings, statistics: LoopStatistics, random: SeededRandom,
+        node: Node, locking: PartitionLocks, settings: ReplicationSettings, statistics: LoopStatistics,
+        random: SeededRandom,
         workers: PeerWorkers = .none, recovered: RecoveredState = RecoveredState()
     ) {
         var random = random

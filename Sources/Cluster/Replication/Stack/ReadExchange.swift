@@ -8,10 +8,10 @@ import A2Membership
 import A2NodeState
 import A2PeerWire
 
-final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
+final class ReadExchange: PeerProtocol {
     let network: PeerNetwork
     let kinds: [MessageKind] = [.reads]
-    private let replicator: Replicator<Locking>
+    private let replicator: Replicator
     private var round = ReportRound.off
     private var roundStart: MonotonicTime = .zero
     /// A peer may have received keys without their access history, so the next report round starts early.
@@ -26,7 +26,7 @@ final class ReadExchange<Locking: PartitionLocking>: PeerProtocol {
     /// A link with more unsent bytes gets no reports, which would delay its frames.
     private static var waitingBytesMax: Int { 2 << 20 }
 
-    init(_ replicator: Replicator<Locking>) {
+    init(_ replicator: Replicator) {
         self.replicator = replicator
         network = replicator.network
         node.memory.refresh(&context.pointee.access)

@@ -9,12 +9,12 @@ import A2Keyspace
 import A2NodeState
 import A2RESP
 
-public final class DirectClient<Locking: PartitionLocking> {
-    private var executor: Executor<Locking>
+public final class DirectClient {
+    private var executor: Executor
     private let client = ScratchClient()
     private let replaysPrimary: Bool
 
-    public init(_ node: Node, locking: Locking, random: SeededRandom, replaysPrimary: Bool) {
+    public init(_ node: Node, locking: PartitionLocks, random: SeededRandom, replaysPrimary: Bool) {
         self.replaysPrimary = replaysPrimary
         executor = Executor(
             node: node, locking: locking, statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount),

@@ -26,7 +26,7 @@ public struct EvictionChooser {
 
     /// Samples the partitions and returns the best key to evict; nil if there is none.
     public mutating func choose(
-        on node: Node, locking: some PartitionLocking, skipping reserved: PartitionSet = PartitionSet(),
+        on node: Node, locking: PartitionLocks, skipping reserved: PartitionSet = PartitionSet(),
         _ context: UnsafeMutablePointer<ExecutionContext>
     ) -> EvictionCandidate? {
         let policy = node.memory.evictionPolicy

@@ -12,9 +12,9 @@ import A2NodeState
 import A2RESP
 import Synchronization
 
-public struct Executor<Locking: PartitionLocking>: ~Copyable {
+public struct Executor: ~Copyable {
     public let node: Node
-    public let locking: Locking
+    public let locking: PartitionLocks
     /// The node's partitions; on a strong keyspace's runner, those of `KeyspaceRouter.scope`.
     public var partitions: PartitionArray
     public var keyspaces = KeyspaceRouter()
@@ -68,7 +68,7 @@ public struct Executor<Locking: PartitionLocking>: ~Copyable {
     /// With `batch`, the executor runs on strong keyspaces: its frames go into the batch, and nothing that it writes
     /// reaches the node's backlog or listeners.
     public init(
-        node: Node, locking: Locking, statistics: LoopStatistics, random: SeededRandom, batch: FrameBatch? = nil
+        node: Node, locking: PartitionLocks, statistics: LoopStatistics, random: SeededRandom, batch: FrameBatch? = nil
     ) {
         self.node = node
         self.locking = locking

@@ -42,7 +42,7 @@ extension Culprit {
     }
 }
 
-public struct LogReplayer<Locking: PartitionLocking>: ~Copyable {
+public struct LogReplayer: ~Copyable {
     /// Must be first: ThreadSanitizer attributes changes of the context to this struct's first word. If that were the
     /// node, it would report a race between parallel replayers.
     private let context: UnsafeMutablePointer<ExecutionContext>

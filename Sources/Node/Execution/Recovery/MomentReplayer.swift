@@ -48,7 +48,7 @@ public struct PastEnd: Sendable {
     }
 }
 
-public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
+public struct MomentReplayer: ~Copyable {
     private enum Phase {
         /// The log has not reached the target, so every entry applies.
         case beforeTime, beforeFrame
@@ -69,7 +69,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
         var isBefore: Bool { phase == .beforeTime || phase == .beforeFrame }
     }
 
-    private var replayer: LogReplayer<Locking>
+    private var replayer: LogReplayer
     private let partitions: PartitionArray
     private let range: Range<Int>
     private let end: PastEnd
@@ -83,7 +83,7 @@ public struct MomentReplayer<Locking: PartitionLocking>: ~Copyable {
 
     /// `replayer` owns the partitions of `range`, and has loaded a snapshot completed before the target.
     public init(
-        _ replayer: consuming LogReplayer<Locking>, _ partitions: PartitionArray, range: Range<Int>, end: PastEnd
+        _ replayer: consuming LogReplayer, _ partitions: PartitionArray, range: Range<Int>, end: PastEnd
     ) {
         self.replayer = replayer
         self.partitions = partitions

@@ -61,9 +61,9 @@ extension Holding {
     }
 }
 
-public struct SnapshotWalk<Locking: PartitionLocking> {
+public struct SnapshotWalk {
     private let partitions: PartitionArray
-    private let locking: Locking
+    private let locking: PartitionLocks
     private let bucketsMax: Int
     private let clusterID: ClusterID?
     private let slices = Slices()
@@ -73,7 +73,7 @@ public struct SnapshotWalk<Locking: PartitionLocking> {
         var buffer = ByteBuffer(capacity: 256 * 1024)
     }
 
-    public init(_ node: Node, locking: Locking, bucketsMax: Int = workLimit(256, small: 1)) {
+    public init(_ node: Node, locking: PartitionLocks, bucketsMax: Int = workLimit(256, small: 1)) {
         partitions = node.partitions
         clusterID = node.cluster.withLock { $0.clusterID }
         self.locking = locking

@@ -83,12 +83,11 @@ final class ScriptRun: ScriptHost {
     /// logs with one call.
     private static var loggedBytesMax: Int { 4096 }
 
-    @inline(__always)
-    init<Locking: PartitionLocking>(_ node: Node, _ locking: Locking) {
+    init(_ node: Node, _ locking: PartitionLocks) {
         self.node = node
         ticks = { locking.ticks() }
         runCommand = { arguments, caller, reply in
-            let executor = caller.executor.assumingMemoryBound(to: Executor<Locking>.self)
+            let executor = caller.executor.assumingMemoryBound(to: Executor.self)
             return executor.pointee.callFromScript(arguments, &caller, reply)
         }
         reply.initialize(to: ReplyWriter())

@@ -12,7 +12,7 @@ import A2PeerWire
 import A2RDB
 
 final class ShardWriter {
-    let client: DirectClient<HostLocking>
+    let client: DirectClient
     /// The databases that the source fills, by their numbers in this cluster.
     let databases: [Int]
     private let run: FollowRun

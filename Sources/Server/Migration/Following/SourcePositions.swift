@@ -71,7 +71,7 @@ final class SourcePositions: Sendable {
 
     /// Updates the position of the shard at `index`, and writes the positions of all shards. It must be the last step
     /// of a transaction, because it records the transaction's stamps.
-    func store(_ shard: Shard, at index: Int, as replica: Replica, _ client: DirectClient<HostLocking>) {
+    func store(_ shard: Shard, at index: Int, as replica: Replica, _ client: DirectClient) {
         let rows = shards.withLock { shards in
             shards[index] = shard
             return zip(names, shards).map { name, shard in
@@ -85,7 +85,7 @@ final class SourcePositions: Sendable {
 
     /// The sum of the replica's latest stamps, including those of the open transaction. The partition that stores the
     /// position is left out, because storing the position changes it, and so do ACL commands.
-    private static func stampSum(of replica: Replica, _ client: DirectClient<HostLocking>) -> UInt64 {
+    private static func stampSum(of replica: Replica, _ client: DirectClient) -> UInt64 {
         var sum: UInt64 = 0
         for index in 0..<Slots.partitionCount where index != StoredSource.partition {
             let partition = client.held(index).partition

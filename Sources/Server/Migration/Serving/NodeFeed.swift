@@ -12,7 +12,7 @@ final class NodeFeed {
 
     let strong: StrongKeyReader
     private let node: Node
-    private let client: DirectClient<HostLocking>
+    private let client: DirectClient
     private let crdt: KeyFeed
 
     /// `changes` must already be subscribed to the node's writes.

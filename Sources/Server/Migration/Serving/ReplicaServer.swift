@@ -20,7 +20,7 @@ public final class ReplicaServer {
     private let link: ReplicaLink
     private let request: SyncRequest
     private let feed: ChangeFeed
-    private let client: DirectClient<HostLocking>
+    private let client: DirectClient
     private let encoder: KeyEncoder
     /// Nil if only functions are wanted.
     private let keys: NodeFeed?

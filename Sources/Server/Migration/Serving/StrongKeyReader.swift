@@ -48,7 +48,7 @@ final class StrongKeyReader {
         if map.keyspaces.isEmpty { return }
         guard map.keyspaces.allSatisfy(\.isOpen) else { throw ReplicaFailure("a strong keyspace is being created") }
         let executor = RequestExecutor(
-            node: host.node, locking: KeyspaceLocking(host.locking),
+            node: host.node, locking: host.locking.ofKeyspaceRunner,
             statistics: LoopStatistics(rowCount: CommandTable.shared.rowCount), random: SeededRandom(seed: Entropy.seed)
         )
         feeds = map.keyspaces.filter { databases.source(of: $0.definition.database) != nil }.map { Feed($0, executor) }

@@ -44,7 +44,7 @@ final class DefinitionCopier {
     }
 
     private let host: MigrationHost
-    private let client: DirectClient<HostLocking>
+    private let client: DirectClient
     private let databases: DatabaseMap
     /// The source's definitions at the last copy. Only these are removed here when the source drops them.
     private var copied = Definitions()

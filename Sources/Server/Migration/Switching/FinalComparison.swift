@@ -12,7 +12,7 @@ import A2RDB
 struct FinalComparison {
     let source: SourceControl
     let databases: DatabaseMap
-    let client: DirectClient<HostLocking>
+    let client: DirectClient
 
     private static let batchKeysMax = 256
 

@@ -16,7 +16,7 @@ final class MigrationMember {
     private let node: Node
     private let order: SourceOrder
     private let login: SourceLogin
-    private let client: DirectClient<HostLocking>
+    private let client: DirectClient
     private let dialler: SourceDialler
     private let faults = MigrationFaults.injected
     private var subscription: Connection?

@@ -18,7 +18,7 @@ final class ReturnCopier {
     private let databases: [Int]
     private let shards: [SourceShard]
     private let connections: [Connection]
-    private let client: DirectClient<HostLocking>
+    private let client: DirectClient
     private let feed: ChangeFeed
     private let encoder: KeyEncoder
     private let keys: NodeFeed

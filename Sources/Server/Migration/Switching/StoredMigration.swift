@@ -7,7 +7,7 @@ import A2NodeState
 import A2OS
 
 struct StoredMigration {
-    let client: DirectClient<HostLocking>
+    let client: DirectClient
     private let host: MigrationHost
     private let order: SourceOrder
 

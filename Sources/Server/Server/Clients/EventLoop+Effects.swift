@@ -276,7 +276,7 @@ extension EventLoop {
     private func advance(_ walk: Walk, of connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         let deadline = monotonicMicroseconds + 800
         repeat {
-            if executor.stepWalk(walk, bucketsMax: Executor<PartitionLocks>.walkBucketsMax) { return true }
+            if executor.stepWalk(walk, bucketsMax: Executor.walkBucketsMax) { return true }
             if let request = walk.wantedValues.take() {
                 walk.fetch = beginFetch(request, for: connection)
                 return false

@@ -26,7 +26,7 @@ final class EventLoop {
     let shared: ProcessState
     let node: Node
     let poller: Poller
-    var executor: Executor<PartitionLocks>
+    var executor: Executor
     let scheduler: Scheduler
     let connections: ConnectionTable
     let sockets: ClientSockets

@@ -72,7 +72,7 @@ struct Upkeep {
         }
     }
 
-    mutating func runSlice(_ executor: inout Executor<PartitionLocks>, mayEvict: Bool) {
+    mutating func runSlice(_ executor: inout Executor, mayEvict: Bool) {
         let startNanoseconds = SystemClock.monotonicNanoseconds
         let startTicks = SystemClock.ticks
         var elapsed: Int64 = 0

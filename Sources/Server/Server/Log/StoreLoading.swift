@@ -112,7 +112,7 @@ struct StoreLoader {
 
     /// - Returns: The number of frames that were replayed.
     private func loadShare(_ share: Int, of count: Int, _ room: inout Room, _ now: Int64) throws(StoreFailure) -> Int {
-        var replayer = LogReplayer<PartitionLocks>(
+        var replayer = LogReplayer(
             node: node, share: share, of: count, countsOthers: origin?.countsOthers ?? false,
             nowMilliseconds: now)
         if let origin { replayer.hold(origin.holding) }
@@ -140,7 +140,7 @@ struct StoreLoader {
     }
 
     private func reload(
-        _ snapshot: SnapshotReader, replayer: inout LogReplayer<PartitionLocks>, _ room: inout Room, share: Int,
+        _ snapshot: SnapshotReader, replayer: inout LogReplayer, _ room: inout Room, share: Int,
         count: Int
     ) throws(StoreFailure) {
         var state = ByteBuffer(capacity: 1 << 20)
@@ -169,7 +169,7 @@ struct StoreLoader {
     /// because one partition can be most of the data.
     private func reloadInChunks(
         _ partition: Int, of snapshot: SnapshotReader, through chunk: inout ByteBuffer,
-        _ replayer: inout LogReplayer<PartitionLocks>, _ room: inout Room
+        _ replayer: inout LogReplayer, _ room: inout Room
     ) throws(StoreFailure) -> Bool {
         var fits = true
         let isLoaded = replayer.reload(partition) { take in
@@ -230,7 +230,7 @@ extension StoreLoader {
     /// Frees memory if the process is near its limit, and gives the other loading threads time to free theirs. Throws
     /// if that does not help.
     private func check(
-        _ room: inout Room, afterBytes bytes: Int, _ replayer: inout LogReplayer<PartitionLocks>,
+        _ room: inout Room, afterBytes bytes: Int, _ replayer: inout LogReplayer,
         at unixMilliseconds: Int64
     ) throws(StoreFailure) {
         room.unixMilliseconds = unixMilliseconds
@@ -263,7 +263,7 @@ extension StoreLoader {
             neededBytes: max(MemoryShares.limitBytes(forData: dataBytes), room.shares.processBytes / 8 * 9))
     }
 
-    private func makeRoom(_ room: inout Room, _ replayer: inout LogReplayer<PartitionLocks>) {
+    private func makeRoom(_ room: inout Room, _ replayer: inout LogReplayer) {
         // A follower keeps expired keys, which its primary may still renew.
         let keepsExpired = room.hasFollowedRedis ?? hasFollowedRedis
         room.hasFollowedRedis = keepsExpired

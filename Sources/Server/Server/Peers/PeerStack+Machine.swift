@@ -9,7 +9,7 @@ import A2Options
 import A2PeerWire
 import A2Replication
 
-extension PeerStack: PeerMachine where Locking == PartitionLocks {
+extension PeerStack: PeerMachine {
     func dialled(target: Int, link: Int, socket: String, _ now: Moment) {
         network.dialled(target: target, link: link, socket: socket, now)
     }
@@ -39,7 +39,7 @@ extension PeerStack: PeerMachine where Locking == PartitionLocks {
     func takeActions() -> [PeerAction] { network.takeActions() }
 }
 
-extension PeerStack where Locking == PartitionLocks {
+extension PeerStack {
     /// Call on the peer thread, the only thread that ever uses the stack.
     convenience init(
         _ shared: ProcessState, _ options: PeerOptions, listeners: [String], incarnation: UInt128? = nil,

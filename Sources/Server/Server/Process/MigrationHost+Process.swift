@@ -15,7 +15,7 @@ extension MigrationHost {
         let locks = shared.locks
         let directory = node.settings.flag(.ephemeral) ? nil : node.settings.text(.dataDir)
         self.init(
-            node, locking: HostLocking(acquire: { locks.acquire($0) }, release: { locks.release($0) }),
+            node, locking: locks,
             clients: shared.replicationClients, nextClientID: { shared.nextClient.add(1, ordering: .relaxed).oldValue },
             spoolDirectory: directory ?? Environment.all["TMPDIR"] ?? "/tmp",
             mayWrite: { now in

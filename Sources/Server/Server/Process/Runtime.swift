@@ -98,7 +98,7 @@ final class Runtime {
         _ = SHA256.digest(.empty)
         let memory = try MemoryThread()
         let replica = settings.store?.replica ?? Replica(node: settings.nodeNumber)
-        let locks = PartitionLocks(
+        let (partitions, locks) = PartitionLocks.makePartitions(
             replica: replica, databases: Limits.storedDatabases, hashSeed: HashSeed.secret(from: Entropy.seed),
             pages: memory.pageSource(coldStore: settings.tier?.store))
         let backlogMemory = HugePages.mapSparse(settings.backlogBytes)
@@ -109,7 +109,7 @@ final class Runtime {
         let box = SharedBox()
         let node = Node(
             id: settings.store?.nodeID, replica: replica, commands: .shared, databaseCount: Limits.storedDatabases,
-            partitions: locks.array,
+            partitions: partitions,
             backlog: backlog,
             // One set of statistics for each loop, and a last one for the script thread.
             statistics: (0..<settings.threads + 1).map { _ in

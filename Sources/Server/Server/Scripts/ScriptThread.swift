@@ -100,7 +100,7 @@ final class ScriptThread {
     }
 
     /// Runs the job, and in a cache evicts and runs it again while it lacks memory.
-    private func runMakingRoom(_ job: ScriptJob, _ executor: inout Executor<PartitionLocks>) {
+    private func runMakingRoom(_ job: ScriptJob, _ executor: inout Executor) {
         var mayEvict = true
         var evictedBytes = 0
         for round in 1... {
@@ -135,7 +135,7 @@ final class ScriptThread {
         }
     }
 
-    private func begin(_ job: ScriptJob, _ executor: inout Executor<PartitionLocks>) {
+    private func begin(_ job: ScriptJob, _ executor: inout Executor) {
         job.command.forEach { command, arguments in
             guard command.pointee.flags.contains(.copiesElements) else {
                 return run(job, in: job.partitions, &executor)
@@ -157,7 +157,7 @@ final class ScriptThread {
         shared.node.memory.refresh(&context.pointee.access)
     }
 
-    private func run(_ job: ScriptJob, in partitions: PartitionSet, _ executor: inout Executor<PartitionLocks>) {
+    private func run(_ job: ScriptJob, in partitions: PartitionSet, _ executor: inout Executor) {
         reserve(partitions)
         executor.keepOut(of: partitions.complement)
         var now = SystemClock.wallMilliseconds

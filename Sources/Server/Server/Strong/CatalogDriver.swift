@@ -40,7 +40,7 @@ final class CatalogDriver {
         keeper.submit(request, ticket: lastTicket, now: now)
     }
 
-    func step(_ executor: inout Executor<PartitionLocks>, mayWrite: Bool, now: MonotonicTime) {
+    func step(_ executor: inout Executor, mayWrite: Bool, now: MonotonicTime) {
         keeper.step(&executor, adoptedGeneration: shared.followedKeyspaceGeneration, mayWrite: mayWrite, now: now)
         keeper.conversions.unstarted.removeAll { Converter.start($0, MigrationHost(shared)) }
         if exchange(&keeper.wantsSync, with: false), shared.node.diskGate == nil { shared.log?.mailbox.post(.sync) }

@@ -20,7 +20,7 @@ final class Converter {
     private let node: Node
     private let id: KeyspaceID
     private let definition: KeyspaceDefinition
-    private let client: DirectClient<HostLocking>
+    private let client: DirectClient
     private let faults = StrongFaults.injected
     private let start = SystemClock.monotonicTime
     private var report: ConversionReport

@@ -182,7 +182,7 @@ final class RunnerPool: Sendable {
         let statistics = LoopStatistics(rowCount: CommandTable.shared.rowCount)
         node.statistics.add(statistics)
         let executor = RequestExecutor(
-            node: node, locking: KeyspaceLocking(locks), statistics: statistics,
+            node: node, locking: locks.ofKeyspaceRunner, statistics: statistics,
             random: SeededRandom(seed: Entropy.seed))
         var finished: RunnerSlot?
         var tickDue = MonotonicTime.distantPast

@@ -12,13 +12,6 @@ import A2Storage
 import A2Tier
 import A2ToolSupport
 
-/// Single-threaded, so no locking.
-struct Undisturbed: PartitionLocking {
-    func acquire(_ partition: Int) {}
-    func release(_ partition: Int) {}
-    func ticks() -> UInt64 { 0 }
-}
-
 final class ScratchNode {
     let partitions: PartitionArray
     /// The node's identity when the snapshot began.
@@ -93,13 +86,11 @@ final class ScratchNode {
     }
 
     /// Loads these partitions of the snapshot, and returns a replayer for their log.
-    func load(_ range: Range<Int>, nowMilliseconds: Int64, _ progress: Progress) throws(ToolFailure) -> LogReplayer<
-        Undisturbed
-    > {
+    func load(_ range: Range<Int>, nowMilliseconds: Int64, _ progress: Progress) throws(ToolFailure) -> LogReplayer {
         let node = Node(
             replica: origin.replica, commands: .shared, databaseCount: Limits.storedDatabases, partitions: partitions,
             backlog: Backlog(capacity: Self.backlogBytes, memory: backlogMemory), statistics: [], settings: settings)
-        var replayer = LogReplayer<Undisturbed>(
+        var replayer = LogReplayer(
             node: node, share: range.lowerBound, of: 1, below: range.upperBound,
             countsOthers: origin.countsOthers, nowMilliseconds: nowMilliseconds)
         guard let snapshot else { return replayer }

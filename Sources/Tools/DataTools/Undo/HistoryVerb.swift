@@ -225,7 +225,7 @@ private final class KeyHistory {
         show(KeyVersion(unixMilliseconds: time, events: ["snapshot"], look: look))
     }
 
-    func replay(_ record: LogEntryContent, loggedAt time: Int64, _ replayer: inout LogReplayer<Undisturbed>)
+    func replay(_ record: LogEntryContent, loggedAt time: Int64, _ replayer: inout LogReplayer)
         throws(ReplayFailure)
     {
         let index = partition.pointee.index

@@ -124,6 +124,21 @@ extern void __tsan_release(void *_Nonnull address);
 static inline void a2_sanitizer_acquire(void *_Nonnull address) { __tsan_acquire(address); }
 static inline void a2_sanitizer_release(void *_Nonnull address) { __tsan_release(address); }
 
+// These also let it find locks that are taken in different orders.
+extern void __tsan_mutex_pre_lock(const void *_Nonnull address, unsigned flags);
+extern void __tsan_mutex_post_lock(const void *_Nonnull address, unsigned flags, int recursion);
+extern int __tsan_mutex_pre_unlock(const void *_Nonnull address, unsigned flags);
+extern void __tsan_mutex_post_unlock(const void *_Nonnull address, unsigned flags);
+static inline void a2_sanitizer_locked(const void *_Nonnull address, _Bool may_wait) {
+    const unsigned try_lock_flag = 1 << 4, flags = may_wait ? 0 : try_lock_flag;
+    __tsan_mutex_pre_lock(address, flags);
+    __tsan_mutex_post_lock(address, flags, 0);
+}
+static inline void a2_sanitizer_unlocking(const void *_Nonnull address) {
+    __tsan_mutex_pre_unlock(address, 0);
+    __tsan_mutex_post_unlock(address, 0);
+}
+
 // The calling thread's count of visited table buckets. Only debug builds count, for tests.
 size_t *_Nonnull a2_visits(void);
 
