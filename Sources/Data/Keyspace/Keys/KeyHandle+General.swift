@@ -140,6 +140,7 @@ extension KeyHandle {
             return liveEntry().map { $0.entry.valueLength(at: nowMilliseconds) } ?? 0
         }
         if let entry = liveEntry()?.entry, entry.kind == .bytes { entry.isRaw = true }
+        if let length = lengthUnderLateAppends { return length }
         // Build the visible copy of a large string now: this write has a memory grant for it, and the next read would
         // not.
         if let entry = liveEntry()?.entry, entry.kind == .general,
@@ -242,7 +243,7 @@ extension KeyState {
         // Queue the cell if it has yet to settle, or was held back from settling. Any other state stays as it is until
         // the next write.
         if waits {
-            partition.pointee.unsettled.insert(DatabaseKey(handle.place))
+            partition.pointee.unsettled.insert(DatabaseKey(handle.place), due: state.modified)
         } else if isHeld {
             partition.pointee.collections.contestedCells.insert(DatabaseKey(handle.place))
         }

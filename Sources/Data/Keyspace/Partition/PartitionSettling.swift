@@ -4,7 +4,7 @@ import A2CRDT
 
 extension Partition {
     /// Settles the cells that the settle cut has passed, and drops spent resets. Each call handles only a slice of
-    /// `waitingCounters`. While the settle cut stalls, the call also prunes the queues.
+    /// each queue. While the settle cut stalls, the call also prunes the queues.
     public mutating func settleWhatIsStable(_ context: inout ExecutionContext) {
         collections.retryContestedCells(at: settleCut, in: &unsettled)
         settleHistories(&context)
@@ -32,7 +32,7 @@ extension Partition {
 
     private mutating func settleHistories(_ context: inout ExecutionContext) {
         guard !unsettled.isEmpty, isStandalone || settleCut > unsettled.cut else { return }
-        for key in unsettled.take(at: settleCut) {
+        for key in isStandalone ? unsettled.take(at: settleCut) : unsettled.takeSlice(at: settleCut) {
             // Skip a cell that is in the tier, because a handle would load it. The next load queues the cell again.
             guard key.withPlace({ looseEntry(at: $0)?.kind == .general }) else { continue }
             withHandle(key, &context) { handle in
