@@ -38,7 +38,7 @@ struct CollectionClear {
             collection.indexedCells(clearedBy: frame) ?? replaceTable(&partition, &context)
         for cell in affected { partition.mergeClear(cell, frame, &context) }
         assert(!hasCoveredCells, "a clear has missed a cell")
-        // Plain cells that stay are not rewritten. The clear may still cover concurrent values of them that have not arrived.
+        // Cells that stay whole are not rewritten. The clear may still cover concurrent values of them that have not arrived.
         guard let earliestKept else { return }
         partition.resurrectedKeys.noteRemoval(frame.stamp)
         partition.resurrectedKeys.noteKept(from: earliestKept)
@@ -56,6 +56,7 @@ struct CollectionClear {
         var affected: [DatabaseKey] = []
         var index = ClearIndex()
         var names = SharedKeyNames()
+        var earliestUnseen: Stamp?
         let formerCount = collection.pointee.storage.count
         let scans =
             collection.hasHistories(after: partition.settleCut)
@@ -69,8 +70,12 @@ struct CollectionClear {
                 kept.append((entry, hash))
                 if !entry.isUnsettled, place.part == .element { return index.plain.insert(hash, awaiting: entry.stamp) }
                 if entry.isRemoveAlone { return }
-                affected.append(names.key(of: place))
                 index.unsorted.append(hash)
+                if place.part == .element, entry.isUnseen(by: frame) {
+                    earliestUnseen = min(earliestUnseen ?? .distantFuture, entry.stamp)
+                } else {
+                    affected.append(names.key(of: place))
+                }
             }
         }
         let keptCount = scans ? kept.count + collection.pointee.storage.packed.count : 0
@@ -90,9 +95,8 @@ struct CollectionClear {
         if kept.count >= cellsMin(&partition), !collection.pointee.type.rules.hasStreamCells {
             collection.keepClearIndex(index)
         }
-        return (
-            affected, [index.plain.earliest, collection.pointee.storage.packed.earliestStamp].compactMap(\.self).min()
-        )
+        let earliest = [index.plain.earliest, collection.pointee.storage.packed.earliestStamp, earliestUnseen]
+        return (affected, earliest.compactMap(\.self).min())
     }
 
     private func cellsMin(_ partition: inout Partition) -> Int {
@@ -147,6 +151,24 @@ extension Entry {
     func isPlain(coveredBy clear: FrameContext) -> Bool {
         guard kind == .marked else { return !isUnsettled && clear.clears(stamp) }
         return stamp < clear.stamp && MarkedValue(self).isRemoved(by: clear.covers)
+    }
+
+    /// Whether the clear removes nothing from this compact entry. That is true of all elements if both sides of a network
+    /// partition have created the same collection.
+    func isUnseen(by clear: FrameContext) -> Bool {
+        switch kind {
+        case .counter:
+            let counter = CompactCounter(self)
+            var cleared = counter
+            cleared.clear(clear.covers)
+            return cleared.count == counter.count && cleared.baseDot == counter.baseDot && counter.settledSum == nil
+                && !counter.marks.contains { clear.covers($0.dot) }
+        case .marked:
+            let value = MarkedValue(self)
+            return value.losers.isEmpty && !value.isSetSettled && value.winner.map { !clear.covers($0.dot) } == true
+                && !value.marks.contains { clear.covers($0.dot) }
+        default: return false
+        }
     }
 
     /// The entry only records removed increments, so another remove does not change it.
