@@ -49,9 +49,11 @@ extension KeyState {
     }
 
     /// Merges the addition. Requires `takesAdditions`, and that no clear is pending. `shown` is the cached visible
-    /// value, as in `mergeInPlace`. Returns the growth of the footprint in bytes; nil, with nothing changed, if the
+    /// value, as in `mergeInPlace`, and `late` belongs to it. Returns the growth of the footprint in bytes; nil, with nothing changed, if the
     /// record needs the general rules.
-    public mutating func merge(_ addition: Addition, stamp: Stamp, shown: inout [UInt8]?) -> Int? {
+    public mutating func merge(_ addition: Addition, stamp: Stamp, shown: inout [UInt8]?, late: inout LatePatches)
+        -> Int?
+    {
         let settled = cell.bases.isEmpty || !cell.bases[0].isSettled ? nil : cell.bases[0].dot
         guard stamp > (settled ?? .zero) else { return nil }
         #if DEBUG
@@ -71,12 +73,7 @@ extension KeyState {
             cell.insert(patch)
             guard cell.patches.count > count else { break }
             bytes += patch.ownedBytes
-            if var value = shown.take(),
-                cell.apply(
-                    patchAt: cell.patches.position(from: stamp), winner: cell.bases.isEmpty ? nil : 0, to: &value)
-            {
-                shown = value
-            }
+            late.apply(patchAt: cell.patches.position(from: stamp), of: cell, to: &shown)
         }
         modified = max(modified, stamp)
         #if DEBUG

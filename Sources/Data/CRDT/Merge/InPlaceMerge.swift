@@ -42,6 +42,11 @@ extension Cell {
     /// sends patches that precede thousands of others, and one recomputation serves many of them.
     private static var repeatedPatchesMax: Int { workLimit(1024, small: 32) }
 
+    /// Whether too many patches follow this one to apply them again.
+    func isLate(patchAt index: Int) -> Bool {
+        patches.count - index > Self.repeatedPatchesMax && patchFacts.firstCommuting > patches[index].stamp
+    }
+
     /// Adds one patch to a value that includes all the others. A peer's patch usually precedes a few local ones, which
     /// are then reapplied. Returns false if the result would differ from applying them in stamp order.
     func apply(patchAt index: Int, winner: Int?, to value: inout [UInt8]) -> Bool {
@@ -52,7 +57,7 @@ extension Cell {
             for operation in patch.operations { operation.apply(to: &value) }
             return true
         }
-        guard patches.count - index <= Self.repeatedPatchesMax else { return false }
+        if isLate(patchAt: index) { return false }
         if patch.operations.family == .overwrites { return applyOverwrite(at: index, winner: winner, to: &value) }
         var later: [PatchOperation] = []
         for other in patches[(index + 1)...] where isShown(other, winner) {

@@ -6,6 +6,12 @@ import A2CIntrinsics
 import A2CRDT
 
 extension KeyHandle {
+    /// The string's length, where `peek` would first have to build the value again; see `LatePatches`.
+    public var lengthUnderLateAppends: Int? {
+        guard !drafts, let entry = slotOrStub?.entry, entry.kind == .general, !hasRival else { return nil }
+        return entry.general.takeUnretainedValue().lengthUnderLateAppends
+    }
+
     /// APPEND. Returns the new length; the caller has checked the limit.
     public func append(_ suffix: ByteView) -> Int {
         deleteLosers()

@@ -11,6 +11,7 @@ final class GeneralState {
     private var takesAdditions: Bool
     /// Caches the visible value, so that callers can borrow a view of it.
     private var shown: [UInt8]?
+    private var late = LatePatches()
 
     /// A copy of a large `shown`, left by the last transaction so that the next one need not copy the value again.
     fileprivate var draftBlock: CountedBlock?
@@ -45,7 +46,7 @@ final class GeneralState {
             key.collection.map({ $0.pointee.type == .hash && $0.pointee.flaggedHorizon == 0 }) ?? true,
             case let general = entry.general.takeUnretainedValue(), general.takesAdditions, general.horizon == 0,
             let addition = make(&general.state), case let shownBefore = general.shownBytes,
-            let grownBytes = general.state.merge(addition, stamp: stamp, shown: &general.shown)
+            let grownBytes = general.state.merge(addition, stamp: stamp, shown: &general.shown, late: &general.late)
         else { return false }
         general.draftBlock.take()?.release()
         if general.shown == nil { general.shownUntilMilliseconds = .min }
@@ -64,7 +65,7 @@ final class GeneralState {
     deinit { draftBlock?.release() }
 
     /// The memory of the cached visible value and of `draftBlock`. It can grow on a read, which fills the cache.
-    var shownBytes: Int { (shown?.capacity ?? 0) + (draftBlock?.footprintBytes ?? 0) }
+    var shownBytes: Int { (shown?.capacity ?? 0) + late.footprintBytes + (draftBlock?.footprintBytes ?? 0) }
 
     fileprivate func keepForNextDraft(_ block: CountedBlock) {
         guard draftBlock == nil, shown?.count == block.count else { return }
@@ -90,13 +91,18 @@ final class GeneralState {
         shownUntilMilliseconds = shown != nil && unixMilliseconds < deadline ? deadline : .min
     }
 
+    /// The length of a value to which peers append at earlier places, and which is therefore costly to read.
+    var lengthUnderLateAppends: Int? { horizon == 0 ? late.length : nil }
+
     func length(at unixMilliseconds: Int64) -> Int {
-        (unixMilliseconds < shownUntilMilliseconds ? shown : unhidden.visible(at: unixMilliseconds))?.count ?? 0
+        lengthUnderLateAppends
+            ?? (unixMilliseconds < shownUntilMilliseconds ? shown : unhidden.visible(at: unixMilliseconds))?.count ?? 0
     }
 
     fileprivate func mergeInPlace(stamp: Stamp, at unixMilliseconds: Int64, _ merge: (inout KeyState) -> Void) -> Patch?
     {
         if unixMilliseconds >= shownUntilMilliseconds { shown = nil }
+        late.discard()
         draftBlock.take()?.release()
         stateBytes -= state.footprintBytesWithoutOperations
         let patch = state.mergeInPlace(stamp: stamp, shown: &shown, merge)
@@ -109,11 +115,13 @@ final class GeneralState {
     /// Applies `merge`, which merges a record with packs, to the state. Returns whether the visible value has changed.
     fileprivate func repack(_ merge: (inout KeyState) -> Void) -> Bool {
         let before = state.cell.visible
+        late.discard()
         stateBytes -= state.footprintBytes
         merge(&state)
         takesAdditions = state.takesAdditions
         stateBytes += state.footprintBytes
         if state.cell.visible == before { return false }
+        shown = nil
         shownUntilMilliseconds = .min
         return true
     }
@@ -184,9 +192,10 @@ struct InPlaceString {
     /// Applies `merge`, which merges a record with packs, to the state in place. This does not count as a use of the
     /// key, and notifies watchers only if the visible value changes.
     func repack(_ merge: (inout KeyState) -> Void) {
-        let before = general.stateBytes
+        let before = (state: general.stateBytes, shown: general.shownBytes)
         let isChange = general.repack(merge)
-        key.partition.pointee.ownedBytes += general.stateBytes - before
+        key.partition.pointee.ownedBytes += general.stateBytes - before.state
+        key.partition.pointee.shownBytes += general.shownBytes - before.shown
         entry.stamp = general.state.modified
         if isChange { key.announceChange() }
     }

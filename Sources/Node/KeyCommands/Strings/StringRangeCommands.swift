@@ -73,7 +73,7 @@ private func length(_ call: inout Invocation) throws(CommandError) {
 private func append(_ call: inout Invocation) throws(CommandError) {
     let key = call.key(1)
     let suffix = call.arguments[2]
-    let present = try key.peek().length()
+    let present = if let length = key.lengthUnderLateAppends { length } else { try key.peek().length() }
     try requireLength(present, plus: suffix.count)
     try call.requireMemory(toPatch: key, length: present, end: present + suffix.count)
     call.reply.integer(key.append(suffix))
