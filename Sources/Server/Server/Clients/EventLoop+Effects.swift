@@ -187,9 +187,14 @@ extension EventLoop {
     {
         let firstTry = connection.pointee.lacksMemorySince.take()
         let since = firstTry ?? monotonicTime
-        guard let refusal = executor.refusal(ofLargeWrite: bytes, evicts: firstTry == nil) else { return nil }
+        let isLastTry = !mayWait || scheduler.isStopping || monotonicTime - since >= MemoryGrant.waitMillisecondsMax
+        // Evicted memory takes a moment to return, so the tries in between only wait. The last one evicts again,
+        // because other writes may have taken the room.
+        guard let refusal = executor.refusal(ofLargeWrite: bytes, evicts: firstTry == nil || isLastTry) else {
+            return nil
+        }
         guard refusal.isLackOfMemory else { return .reject(refusal) }
-        if mayWait, !scheduler.isStopping, monotonicTime - since < MemoryGrant.waitMillisecondsMax {
+        if !isLastTry {
             connection.pointee.lacksMemorySince = since
             return .wait(.node)
         }
