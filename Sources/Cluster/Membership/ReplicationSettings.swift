@@ -96,7 +96,7 @@ public struct ReplicationBounds: Equatable, Sendable {
     /// The size limit of one message of a state transfer.
     public var stateMessageBytesMax = workLimit(256 * 1024, small: 512)
     /// The least work that a parallel merge gives to one thread, in small frames. Less is not worth waking a thread for.
-    public var framesPerLaneMin = workLimit(128, small: 2)
+    public var framesPerLaneMin = workLimit(48, small: 2)
     /// A frame of at least this size that replaces a collection is staged in slices. A smaller one is merged in one step
     /// of a few milliseconds at most.
     public var stagedFrameBytesMin = workLimit(32 * 1024, small: 256)

@@ -1,4 +1,4 @@
-/// Appends batches to the write-ahead log: one write for each batch up to 4 MB, and no allocation in the steady state.
+/// Appends batches to the write-ahead log: one write for each small batch, and no allocation in the steady state.
 ///
 /// The next segment is preallocated, so that a full disk is detected while a whole segment is still free. Switching to
 /// it syncs the old one first, and makes the new one's header and name durable before any batch is written. Only the
@@ -17,8 +17,8 @@ public enum NextSegment: Equatable, Sendable {
 
 public struct LogWriter: ~Copyable {
     public static var segmentBytesDefault: Int { 32 << 20 }
-    /// Batches up to this size are assembled and written at once; larger ones piece by piece.
-    private static var oneWriteBytesMax: Int { 4 << 20 }
+    /// Batches up to this size are assembled and written at once. Copying a larger one costs more than a second write.
+    private static var oneWriteBytesMax: Int { 64 << 10 }
     /// How far ahead zeros are written. More slows the batch that writes them; less makes such batches more frequent.
     private static var aheadBytes: Int { 256 << 10 }
 

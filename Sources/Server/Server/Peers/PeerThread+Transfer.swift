@@ -108,7 +108,7 @@ extension PeerThread where Machine: ~Copyable {
             socket.isUnauthenticated = false
             unauthenticated.remove(socket.link, from: socket.address)
         }
-        socket.input.shrink(to: PeerSocket.inputBytesKept)
+        if !hasReceivedBulk { socket.input.shrink(to: PeerSocket.inputBytesKept) }
         needsTurn = true
     }
 
@@ -198,7 +198,8 @@ extension PeerThread where Machine: ~Copyable {
         machine.noteSent(link: socket.link, byteCount: total, now)
         // The machine may have paused for lack of room, or the socket can take the remainder at once.
         if total >= Self.bulkBytesMin, socket.hasRoom { needsTurn = true }
-        if socket.isLink, output.pointee.isEmpty { output.pointee.shrink(to: Self.outputBytesKept) }
+        // During a bulk transfer, a new buffer for each turn would cost its page faults each time.
+        if socket.isLink, total < Self.bulkBytesMin { output.pointee.shrink(to: Self.outputBytesKept) }
     }
 
     // MARK: Closing
