@@ -60,6 +60,8 @@ import Testing
             "Sources/Node/NodeParts/Requests/CommandTable.swift": "the rows are never empty; read once per request",
             "Sources/Data/Keyspace/Table/Table.swift":
                 "addresses of buckets and entries are never 0; read once per request",
+            "Sources/Node/Execution/Executor/PartitionLocks.swift":
+                "a shared partition has a lock; read twice per request",
         ])
         check(SourceTree.swift, except: exemptions) { CodeRules.word("unsafelyUnwrapped", $0) }
     }

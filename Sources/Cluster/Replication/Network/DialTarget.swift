@@ -37,6 +37,8 @@ struct DialTarget {
     /// The last logged problem, so that it is not logged repeatedly.
     var complaint = ""
 
+    /// Inlining this into a closure crashes the optimizer of Swift 6.3.
+    @inline(never)
     var replica: Replica? { peer?.replica }
     var isUnreachable: Bool { finding == .unreachable }
     var refusesAsDuplicate: Bool { finding == .refusesAsDuplicate }

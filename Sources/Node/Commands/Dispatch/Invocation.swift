@@ -30,6 +30,7 @@ public struct Invocation: ~Copyable {
     /// computed both.
     public let firstKeyHash: UInt64
     public let firstKeyPartition: Int
+    @usableFromInline let addressOnly: AddressOnly
 
     @inline(always)
     public init(
@@ -46,6 +47,7 @@ public struct Invocation: ~Copyable {
         self.node = node
         self.firstKeyHash = firstKeyHash
         self.firstKeyPartition = firstKeyPartition
+        addressOnly = AddressOnly()
     }
 
     @inline(__always)

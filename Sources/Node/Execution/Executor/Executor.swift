@@ -64,6 +64,7 @@ public struct Executor: ~Copyable {
     public var roomRequest = RoomRequest.unavailable
     /// Commands that scripts have called, while a client runs MONITOR; nil otherwise.
     public var monitoredCalls: [(database: Int, words: [[UInt8]])]?
+    private let addressOnly = AddressOnly()
 
     /// With `batch`, the executor runs on strong keyspaces: its frames go into the batch, and nothing that it writes
     /// reaches the node's backlog or listeners.

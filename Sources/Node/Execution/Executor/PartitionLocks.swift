@@ -17,10 +17,10 @@ open class LockSystem {
 }
 
 public struct PartitionLocks: @unchecked Sendable {
-    private var first: UnsafeMutableRawPointer?
-    private var strideBytes = 0
+    @usableFromInline var first: UnsafeMutableRawPointer?
+    @usableFromInline var strideBytes = 0
     /// The partitions below this number belong to this thread alone, and have no lock.
-    private var unsharedCount = Int.max
+    @usableFromInline var unsharedCount = Int.max
     private var system = LockSystem.self
     #if DEBUG
         /// Replaces the system's ticks in tests.
@@ -51,18 +51,18 @@ public struct PartitionLocks: @unchecked Sendable {
         return locks
     }
 
-    @inline(__always)
-    private func lock(_ partition: Int) -> UnsafeMutablePointer<Lock> {
+    @inlinable @inline(__always)
+    func lock(_ partition: Int) -> UnsafeMutablePointer<Lock> {
         (first.unsafelyUnwrapped + partition &* strideBytes).assumingMemoryBound(to: Lock.self)
     }
 
-    @inline(__always)
+    @inlinable @inline(__always)
     public func acquire(_ partition: Int) {
         if partition >= unsharedCount, !lock(partition).pointee.tryLock(mayWait: true) { wait(for: partition) }
     }
 
     /// Returns whether it was acquired. Any order is safe: only a thread that has at most one lock ever waits here.
-    @inline(__always)
+    @inlinable @inline(__always)
     public func tryAcquire(_ partition: Int) -> Bool {
         if unsharedCount == 0 { return lock(partition).pointee.tryLock() }
         acquire(partition)
@@ -76,7 +76,7 @@ public struct PartitionLocks: @unchecked Sendable {
         return tryAcquire(partition) || system.lock(lock(partition).pointee, unless: givesUp)
     }
 
-    @inline(__always)
+    @inlinable @inline(__always)
     public func release(_ partition: Int) {
         if partition >= unsharedCount, lock(partition).pointee.release() { wakeWaiter(of: partition) }
     }
@@ -95,9 +95,9 @@ public struct PartitionLocks: @unchecked Sendable {
         return system.ticks()
     }
 
-    @inline(never)
-    private func wait(for partition: Int) { system.lock(lock(partition).pointee) }
+    @usableFromInline @inline(never)
+    func wait(for partition: Int) { system.lock(lock(partition).pointee) }
 
-    @inline(never)
-    private func wakeWaiter(of partition: Int) { system.wakeOne(lock(partition).pointee) }
+    @usableFromInline @inline(never)
+    func wakeWaiter(of partition: Int) { system.wakeOne(lock(partition).pointee) }
 }

@@ -5,6 +5,7 @@
 /// when a keyspace has changed.
 import A2Base
 import A2Commands
+import A2Execution
 import A2Keyspace
 import A2NodeState
 import A2OS
