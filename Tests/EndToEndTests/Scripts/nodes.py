@@ -159,8 +159,9 @@ def start_redis(*flags, port=None, **options):
 class Node(Process):
     """A plain node has a2's own defaults. Any other has a TLS port, DEBUG, two threads and a small backlog."""
 
-    def __init__(self, flags="", number=1, peer_port=None, is_plain=False, prefix="data", **options):
+    def __init__(self, flags="", number=1, peer_port=None, is_plain=False, prefix="data", patience_seconds=40, **options):
         self.number = number
+        self.patience_seconds = patience_seconds
         self.port = free_port()
         self.peer_port = peer_port or free_port()
         self.directory = f"{prefix}{number}"
@@ -173,9 +174,9 @@ class Node(Process):
                 --tls-cert-file certificates/localhost.crt --tls-key-file certificates/localhost.key"""
         super().__init__(f"{line} {flags}".split(), f"log{number}", **options)
 
-    def start(self, seconds=40):
+    def start(self, seconds=None):
         super().start()
-        self.wait_for(lambda: "serving" in self.log, seconds)
+        self.wait_for(lambda: "serving" in self.log, seconds or self.patience_seconds)
         self.call = Client(self.port)
 
     def user(self, name):
