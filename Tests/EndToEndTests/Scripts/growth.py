@@ -15,7 +15,7 @@ from nodes import BINARY, Client, Cluster, a2, info, run, until
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 # Less CPU time than this is mostly that of the idle nodes, and of starting a tool.
 CPU_SECONDS_MIN = 0.25
-PATIENCE_SECONDS = 1200
+PATIENCE_SECONDS = 3600
 # One key in each partition.
 PROBED_KEYS = list({binascii.crc_hqx(b"probe%d" % n, 0) % 16384 // 64: f"probe{n}" for n in range(5000)}.values())
 

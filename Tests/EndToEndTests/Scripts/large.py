@@ -1,8 +1,11 @@
-"""Takes two large nodes through an operator's year: large.py BINARY keys MILLIONS [VALKEY_SERVER MILLIONS].
-Measures the idle cost of the links among all nodes: large.py BINARY mesh COUNT...
+"""Measures what Figures.md says about size.
 
-Both print a table of Figures.md. The first fails if a link is lost, if no node is ready at some moment, or if a client
-waits for more than 100 ms of its node's CPU time. A million keys take 110 MB on each of three nodes."""
+    large.py BINARY keys MILLIONS             takes two nodes through a load, a restart, a join, a backup and more
+    large.py BINARY valkey MILLIONS SERVER    does the same with a primary and a replica of Valkey
+    large.py BINARY mesh COUNT...             measures idle clusters of these sizes
+
+The first fails if a link is lost, if no node is ready at some moment, or if a client waits for more than 100 ms of its
+node's CPU time. It runs three nodes during the join."""
 import contextlib, os, resource, shutil, sys, threading, time
 from growth import PATIENCE_SECONDS, Bench, cpu_seconds
 from memory_sweep import ask
@@ -64,6 +67,7 @@ def a2_costs(millions):
         load([first, second], millions)
         bench.await_peers()
     megabytes, key_count = resident_megabytes(first), first.call("DBSIZE")
+    print(f"{key_count} keys in {megabytes:.0f} MB", file=sys.stderr, flush=True)
     with step("restart", ends_links=True):
         second.stop()
         second.start(PATIENCE_SECONDS)
@@ -75,6 +79,7 @@ def a2_costs(millions):
     assert third.call("DBSIZE") == key_count
     bench.tool("cluster", "remove", info(third)["a2_name"], "--yes", "--keep-secrets", "--node", address)
     third.kill()
+    shutil.rmtree(third.directory)
     with step("digest"):
         bench.tool("console", "--node", address, "-c", ":digest")
     os.mkdir(store := os.path.abspath("store"))
@@ -88,6 +93,7 @@ def a2_costs(millions):
     has_ended.set()
     for node in first, second:
         node.stop()
+        shutil.rmtree(node.directory)
     with step("restore"):
         bench.tool("backup", "restore", store, "-o", "backup.a2s")
         bench.tool("snapshot", "restore", "backup.a2s", "--data-dir", "restored1")
@@ -152,20 +158,20 @@ def valkey_costs(program, millions):
     return costs, megabytes
 
 
+def print_costs(seconds, megabytes, millions):
+    print(f"for a million keys: {megabytes / millions:.0f} resident MB of a node, and these CPU seconds of all processes")
+    print(*(f"{figure / millions:7.2f}  {name}" for name, figure in seconds.items()), sep="\n", flush=True)
+
+
+def valkey():
+    millions = int(sys.argv[3])
+    print_costs(*valkey_costs(sys.argv[4], millions), millions)
+
+
 def keys():
     millions = int(sys.argv[3])
     costs, megabytes, gaps = a2_costs(millions)
-    rival_millions = int(sys.argv[5]) if len(sys.argv) > 5 else None
-    rival_costs, rival_megabytes = valkey_costs(sys.argv[4], rival_millions) if rival_millions else ({}, 0)
-
-    def rival(figure, form):
-        return format(figure / rival_millions, form) if rival_millions else ""
-
-    print("| for a million keys | a2 | Valkey | a2's longest stall, in all |\n|---|---|---|---|")
-    print(f"| resident MB of a node | {megabytes / millions:.0f} | {rival(rival_megabytes, '.0f')} | |")
-    for name, cost in costs.items():
-        print(f"| CPU seconds: {name} | {cost.cpu_seconds / millions:.2f} | {rival(rival_costs.get(name, 0), '.2f')} "
-              f"| {cost.stall_seconds * 1000:.0f} ms |")
+    print_costs({name: cost.cpu_seconds for name, cost in costs.items()}, megabytes, millions)
     assert not gaps, f"no node was ready at {gaps}"
     assert all(cost.lost_links == 0 and cost.stall_seconds <= STALL_SECONDS_MAX for cost in costs.values()), costs
 
