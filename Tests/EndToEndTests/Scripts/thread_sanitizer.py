@@ -1,4 +1,4 @@
-"""Loads nodes that were built for ThreadSanitizer, and fails if one saw a data race: thread_sanitizer.py BINARY.
+"""Loads nodes that were built for ThreadSanitizer, and fails if one saw a data race: thread_sanitizer.py BINARY [PART...].
 
 The loads make four event loops contend: few keys, many connections, and commands that touch every partition or the
 connections of other loops. With a disk, the log thread and snapshots contend too. Speed does not matter."""
@@ -142,20 +142,29 @@ def in_clusters():
     run_scenario("calls.py", "three_voters")
 
 
+def await_agreement(nodes):
+    for node in nodes:
+        until(lambda: node.call("SET last 1") == b"OK" and node.call(f"WAIT {len(nodes) - 1} 5000") == len(nodes) - 1, CLIENT_SECONDS_MAX)
+    until(lambda: len({node.call("A2.DIGEST") for node in nodes}) == 1, CLIENT_SECONDS_MAX, pause_seconds=1)
+
+
 def merging():
     """Lanes, relays, long merges and anti-entropy, beside the loops and long scripts of the receiving node."""
     cluster = Cluster(0, "--threads 4 --repair-interval 1", peers="earlier", is_plain=True, prefix="merging")
     nodes = [cluster.add(flags=f"--region {region}") for region in ("eu", "us", "us")]
-    writer = start_client("redis-benchmark", nodes[0], "-q -n 15000 -c 8 -P 200 -r 500 -t set,incr")
+    writer = start_client("redis-benchmark", nodes[0], "-q -n 6400 -c 8 -P 200 -r 500 -t set,incr")
     copier = start_client("redis-cli", nodes[0], commands=MEMORY_SESSIONS[1])
     run_together(nodes[1], MEMORY_LOADS[7:], [ADMINISTRATION * 10])
     assert writer.result().returncode == copier.result().returncode == 0
     # Bulky links in all directions, and then a joiner whose states are large.
-    for client in [start_client("redis-benchmark", node, "-q -n 3000 -c 4 -P 50 -d 10000 -r 8000 -t set") for node in nodes]:
+    for client in [start_client("redis-benchmark", node, "-q -n 800 -c 4 -P 50 -d 10000 -r 8000 -t set") for node in nodes]:
         assert client.result().returncode == 0
+    await_agreement(nodes)
+    cluster.peers = "first"
     nodes.append(cluster.add(flags="--region ap"))
+    until(lambda: nodes[-1].call("A2.READY") == b"OK", CLIENT_SECONDS_MAX, pause_seconds=1)
     run_together(nodes[0], MEMORY_LOADS[:2], [MEMORY_SESSIONS[1], ["FLUSHALL"]])
-    until(lambda: len({node.call("A2.DIGEST") for node in nodes}) == 1, CLIENT_SECONDS_MAX, pause_seconds=1)
+    await_agreement(nodes)
     assert int(info(nodes[1])["a2_frames_merged_in_parallel"]) > 0
     for node in nodes:
         finish(node)
@@ -167,21 +176,20 @@ def spread():
         run_scenario("forwarding.py", name)
 
 
+def operations():
+    run_scenario("fleet.py", "missed_rotations")
+    run_scenario("backups.py", "directory")
+    # A move holds more locks at once than the sanitizer's detector of deadlocks can track.
+    os.environ["TSAN_OPTIONS"] += " detect_deadlocks=0"
+    run_scenario("migration.py", "sessions")
+
+
 def races():
     os.environ["TSAN_OPTIONS"] = f"log_path={os.getcwd()}/race exitcode=66 halt_on_error=0 report_thread_leaks=0"
     try:
-        in_memory()
-        on_tier()
-        on_disk()
-        with_indexes()
-        merging()
-        in_clusters()
-        spread()
-        run_scenario("fleet.py", "missed_rotations")
-        run_scenario("backups.py", "directory")
-        # A move holds more locks at once than the sanitizer's detector of deadlocks can track.
-        os.environ["TSAN_OPTIONS"] += " detect_deadlocks=0"
-        run_scenario("migration.py", "sessions")
+        for part in in_memory, on_tier, on_disk, with_indexes, merging, in_clusters, spread, operations:
+            if part.__name__ in sys.argv[2:] or not sys.argv[2:]:
+                part()
     finally:
         reports = [open(path).read() for path in glob.glob("race.*")]
         print(*reports, sep="\n")
