@@ -195,7 +195,9 @@ extension Replicator {
         let progress = stability.progress
         let own = network.holdings.own
         var hasParked = false
-        for partition in (faults.contains(.adoptsUnconfirmed) ? own.held : own.complete).array
+        // Commands lock partitions in ascending order. In that order too, a command with many keys would follow this
+        // loop, and wait for it at each partition.
+        for partition in (faults.contains(.adoptsUnconfirmed) ? own.held : own.complete).array.reversed()
         where network.holdings.receives(partition) {
             let isAdopted = executor.adopt(
                 partition, cut: stability.cut, settleCut: stability.settleCut, fences: fences, members: progress,
