@@ -50,6 +50,13 @@ import Testing
         for seed in Search.seeds(count: 1) { #expect(scenario.run(seed: seed).failure == nil, "A2_SEED=\(seed)") }
     }
 
+    @Test("A write that WAIT or WAITAOF has confirmed is on as many nodes as the reply counts")
+    func waits() {
+        simulate(Layout(), mutation: ServerFaults.waitsForEarlierWrites, symptom: "have confirmed") { cluster in
+            cluster.serving([.waits], thinkMilliseconds: 300) { cluster.pass(milliseconds: 5000) }
+        }
+    }
+
     @Test("Random scenarios keep the guarantees", arguments: Search.seeds(count: Scenario.turnCount))
     func random(seed: UInt64) {
         if Search.seed != nil, Search.runs == nil { endProcessOnHang() }

@@ -55,7 +55,9 @@ extension EventLoop {
     }
 
     func wait(_ request: PeerWaitRequest, _ connection: UnsafeMutablePointer<ClientConnection>) {
-        let wait = PeerWait(request: request, position: node.backlog.end)
+        let end = node.backlog.end
+        let wait = PeerWait(
+            request: request, position: ServerFaults.waitsForEarlierWrites.isInjected ? end - min(end, 200) : end)
         if wait.isSatisfied(on: node) { return wait.reply(to: connection, on: node) }
         let until =
             request.timeoutMilliseconds == 0 ? .distantFuture : monotonicTime + Int64(request.timeoutMilliseconds)

@@ -28,6 +28,8 @@ public struct ServerFaults: OptionSet, Sendable {
     public static let marksAnyStopAsClean = ServerFaults(rawValue: 1 << 10)
     /// After a rollback, the next backup reaches back to the last one that the directory knows.
     public static let claimsLostHistory = ServerFaults(rawValue: 1 << 11)
+    /// WAIT and WAITAOF count the acknowledgements that end up to 200 bytes before the client's write.
+    public static let waitsForEarlierWrites = ServerFaults(rawValue: 1 << 12)
 
     public var isInjected: Bool { Self.injected.contains(self) }
 }
