@@ -38,14 +38,19 @@ struct Batch: ~Copyable {
 
     deinit { prepared.deallocate() }
 
-    /// Executes the connection's complete requests, until there are no more or one has to wait.
+    /// Executes the connection's complete requests, until there are no more, one has to wait, or other clients are due.
     borrowing func execute(_ connection: UnsafeMutablePointer<ClientConnection>, _ loop: EventLoop) {
+        if connection.pointee.hasYielded { loop.scheduler.endYield(connection) }
+        let pendingBytes = connection.pointee.query.count
         while !connection.pointee.isSuspended, !connection.pointee.closesAfterReply {
             if loop.sockets.mustSendFirst(connection) {
                 connection.pointee.isBackpressured = true
                 return
             }
             guard connection.pointee.blockBytesMissing == 0 else { return }
+            if loop.sockets.hasUsedTurn(executedBytes: pendingBytes &- connection.pointee.query.count) {
+                return loop.scheduler.yield(connection)
+            }
             let (count, stop) = parse(connection, loop)
             run(count: count, connection: connection, loop: loop)
             if !connection.pointee.blocks.isEmpty, connection.pointee.parser.hasFinishedCommand {

@@ -114,6 +114,9 @@ struct ClientConnection: ~Copyable {
     var isAwaitingSync = false
     /// The connection's next requests wait until enough of its replies have been sent.
     var isBackpressured = false
+    /// The connection's next requests run in the next turn. Nothing more is read before that, or a client that keeps
+    /// sending would fill the query buffer.
+    var hasYielded = false
     /// The connection became ready to run while its replies were awaiting sync.
     var runsOnceSent = false
     /// Since when the next command, a large write, has waited for its `MemoryGrant`.

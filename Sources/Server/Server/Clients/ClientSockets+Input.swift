@@ -31,7 +31,7 @@ extension ClientSockets {
     /// Whether the client's input is left unread in the socket for now, as backpressure on a client that waits.
     @inline(__always)
     private func leavesInput(of connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
-        connection.pointee.isAwaitingSync || connection.pointee.isPostponed
+        connection.pointee.isAwaitingSync || connection.pointee.isPostponed || connection.pointee.hasYielded
             || connection.pointee.query.count >= connection.pointee.queryBytesMax
             || connection.pointee.isSuspended && connection.pointee.query.count > Self.turnBytesMax
                 && !connection.pointee.isBackpressured

@@ -3,6 +3,7 @@ import A2Base
 import A2Commands
 import A2Keyspace
 import A2NodeState
+import A2OS
 import A2Options
 import A2RESP
 import A2Remote
@@ -13,6 +14,7 @@ extension ClientSockets {
     private static var replyBytesMax: Int { 1 << 20 }
     /// An unfinished request of this size is rejected if client memory is exhausted.
     private static var unfinishedBytesMin: Int { 1 << 20 }
+    private static var longTurnMilliseconds: Int { 5 }
 
     // MARK: Requests
 
@@ -23,6 +25,14 @@ extension ClientSockets {
     func mustSendFirst(_ connection: UnsafeMutablePointer<ClientConnection>) -> Bool {
         let waiting = connection.pointee.unsentBytes
         return waiting > Self.replyBytesMax && connection.pointee.query.count < waiting && !scheduler.isStopping
+    }
+
+    /// Whether the rest of a pipeline waits for the next turn, because this one has become long. Each turn runs at least
+    /// as much of it as Redis reads at once, so a short pipeline is never interrupted.
+    @inline(__always)
+    func hasUsedTurn(executedBytes: Int) -> Bool {
+        executedBytes >= workLimit(16 << 10, small: 64) && !scheduler.isStopping
+            && Int(SystemClock.monotonicTime - monotonicTime) >= workLimit(Self.longTurnMilliseconds, small: 0)
     }
 
     /// Ends the client's backpressure if enough of its replies have been sent; its requests then resume in the next

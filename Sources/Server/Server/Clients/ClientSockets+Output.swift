@@ -173,7 +173,7 @@ extension ClientSockets {
         if connection.pointee.waitTraits.delaysClose { return false }
         if connection.pointee.closesAfterReply { return true }
         return !connection.pointee.isSuspended && !connection.pointee.isBackpressured
-            && !connection.pointee.runsOnceSent && !connection.pointee.isReady
+            && !connection.pointee.runsOnceSent && !connection.pointee.isReady && !connection.pointee.hasYielded
     }
 
     // MARK: Pushes

@@ -147,6 +147,7 @@ extension EventLoop {
             // `drainHosted` closes these.
             if connection.pointee.hosted?.isRemote == true { continue }
             connection.pointee.isAwaitingSync = false
+            connection.pointee.hasYielded = false
             executor.context.pointee.quotas.attempt = .only
             if connection.pointee.hasSocket { receive(connection) }
             execute(connection)

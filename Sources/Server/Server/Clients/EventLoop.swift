@@ -273,8 +273,9 @@ final class EventLoop {
                 scheduler.closeLater(connection)
             }
         }
-        for connection in unread.compactMap({ connections[$0] }) where connection.pointee.mayHaveInput {
-            receive(connection)
+        for connection in unread.compactMap({ connections[$0] }) {
+            if connection.pointee.hasYielded { scheduler.makeReady(connection) }
+            if connection.pointee.mayHaveInput { receive(connection) }
         }
         for connection in unsent.compactMap({ connections[$0] }) { scheduler.schedule(connection) }
     }

@@ -74,6 +74,18 @@ final class Scheduler {
         if connection.pointee.mayHaveInput { unread.append(connection.slot) }
     }
 
+    /// Leaves the connection's remaining requests to the next turn.
+    func yield(_ connection: UnsafeMutablePointer<ClientConnection>) {
+        probe("a long pipeline yields to other clients")
+        connection.pointee.hasYielded = true
+        unread.append(connection.slot)
+    }
+
+    func endYield(_ connection: UnsafeMutablePointer<ClientConnection>) {
+        connection.pointee.hasYielded = false
+        continueReading(connection)
+    }
+
     func continueSending(_ connection: UnsafeMutablePointer<ClientConnection>) { unsent.append(connection.slot) }
 
     func endBackpressure(_ connection: UnsafeMutablePointer<ClientConnection>) {
