@@ -110,8 +110,8 @@ public enum RawFile {
 
     private static let mappedLengths = Guarded<[UInt: Int]>([:])
 
-    /// Releases the pages of all mapped files, for a process near its memory limit. A reader in the middle of one long
-    /// record would not release them soon enough itself.
+    /// Releases the pages of all mapped files. A reader in the middle of one long record or state would not release
+    /// them soon enough itself.
     public static func releaseAllPages() {
         mappedLengths.withLock { lengths in
             for case (let base?, let length) in lengths.map({ (UnsafePointer<UInt8>(bitPattern: $0.key), $0.value) }) {

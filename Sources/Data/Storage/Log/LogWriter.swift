@@ -8,6 +8,7 @@
 /// may differ from the disk, and the process cannot find out. A file that cannot be opened, for lack of a descriptor,
 /// is no such failure: it delays the next segment, as a full disk does.
 import A2Base
+import A2OS
 
 public enum NextSegment: Equatable, Sendable {
     case ready
@@ -132,7 +133,7 @@ public struct LogWriter: ~Copyable {
         scratch.commit(LogBatchHeader.byteCount)
         var crc: UInt32 = 0
         for piece in pieces {
-            if isOneWrite { scratch.append(piece) } else { crc = checksum(piece, continuing: crc) }
+            if isOneWrite { scratch.append(piece) } else { piece.forEachPart { crc = checksum($0, continuing: crc) } }
         }
         if isOneWrite { crc = checksum(scratch.view.dropFirst(LogBatchHeader.byteCount)) }
         let header = LogBatchHeader(
@@ -167,9 +168,11 @@ public struct LogWriter: ~Copyable {
 
     private func write(_ pieces: UnsafeBufferPointer<ByteView>, behind place: Current) throws(StorageError) {
         var offset = place.offset + LogBatchHeader.byteCount
-        for piece in pieces where !piece.isEmpty {
-            try disk.writeAll(piece, to: place.file, at: offset, path: place.path)
-            offset += piece.count
+        for piece in pieces {
+            try piece.forEachPart { (part) throws(StorageError) in
+                try disk.writeAll(part, to: place.file, at: offset, path: place.path)
+                offset += part.count
+            }
         }
     }
 
@@ -213,5 +216,16 @@ public struct LogWriter: ~Copyable {
     mutating func stop(_ error: StorageError) -> StorageError {
         isStopped = true
         return error
+    }
+}
+
+extension ByteView {
+    /// Passes the bytes in parts. A peer's large state is a mapped file, whose pages would otherwise all become resident.
+    fileprivate func forEachPart<Failure>(_ body: (ByteView) throws(Failure) -> Void) throws(Failure) {
+        let partBytes = workLimit(8 << 20, small: 96 << 10)
+        for start in stride(from: 0, to: count, by: partBytes) {
+            if start > 0 { RawFile.releaseAllPages() }
+            try body(slice(start, Swift.min(partBytes, count - start)))
+        }
     }
 }

@@ -107,11 +107,8 @@ public final class MemoryThread: Sendable {
     /// data.
     private func read(_ node: Node, _ shares: MemoryShares, _ heap: inout HeapTrimming) -> MemoryPressure.Reading {
         var reading = MemoryPressure.Reading()
+        RawFile.releaseAllPages()
         reading.residentBytes = ProcessFacts.residentBytes
-        if reading.residentBytes > shares.nearResidentBytes {
-            RawFile.releaseAllPages()
-            reading.residentBytes = ProcessFacts.residentBytes
-        }
         if reading.residentBytes > shares.residentBytesMax {
             reading.wasOverLimit = true
             // Hold writes first: they could use up the remaining memory before any has been returned.
