@@ -61,7 +61,8 @@ extension ProcessInterface {
                 return {}
             }
             reserver.reserve(PartitionSet(partition), at: shared.mailboxes, patienceMilliseconds: 20)
-            return { reserver.reserve(nil, at: shared.mailboxes, patienceMilliseconds: 0) }
+            // A loop that got the end together with the next reservation would run no waiting command between the two.
+            return { reserver.reserve(nil, at: shared.mailboxes, patienceMilliseconds: 20) }
         }
         makeSpool = { box.shared?.voting.host.directory.flatMap { try? Spool(SpoolFile(in: $0)) } }
         onConfigurationChange = { _, changed in box.adoptSettings(changed) }
