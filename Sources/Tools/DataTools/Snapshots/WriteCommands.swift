@@ -86,16 +86,18 @@ enum WriteCommands {
         return commands
     }
 
-    /// Splits the parts of a collection into slices of about 1 MB, without splitting a pair, because a node needs
-    /// several times the memory of a command while it runs it.
+    /// Splits the parts of a collection into slices of about 1 MB or a thousand parts, without splitting a pair. While
+    /// a node runs a command, it needs several times its memory, and other clients wait.
     static func slices(of parts: [[UInt8]]) -> [ArraySlice<[UInt8]>] {
         let bytesMax = workLimit(1 << 20, small: 1 << 10)
+        let partsMax = 1024
         var slices: [ArraySlice<[UInt8]>] = []
         var start = 0
         var bytes = 0
         for index in parts.indices {
             bytes += parts[index].count + 64
-            guard bytes >= bytesMax && index % 2 == 1 || index == parts.count - 1 else { continue }
+            let isFull = bytes >= bytesMax || index + 1 - start >= partsMax
+            guard isFull && index % 2 == 1 || index == parts.count - 1 else { continue }
             slices.append(parts[exchange(&start, with: index + 1)...index])
             bytes = 0
         }
