@@ -146,11 +146,13 @@ extension EndToEnd {
         @Test("A long pipeline lets other clients in, and runs to its end after its client has stopped sending")
         func longPipeline() throws {
             let server = try startSubject(.init(threads: 1))
-            let (writer, reader) = (try server.connect(), try server.connect())
+            let writer = try server.connect()
+            let reader = try server.connect()
             _ = try writer.call("SETRANGE", "large", "\(32 << 20)", "x")
             try reader.send(raw: bytes("BLPOP begun 0\r\nINCRBY count 0\r\n"))
             #expect(try poll(forSeconds: 20) { try writer.call("CLIENT", "LIST").string?.contains("flags=b") == true })
-            let (slowCount, count) = (8, 4000)
+            let slowCount = 8
+            let count = 4000
             let slow = String(repeating: "BITCOUNT large\r\n", count: slowCount)
             try writer.send(raw: bytes("RPUSH begun 1\r\n" + slow + String(repeating: "INCR count\r\n", count: count)))
             shutdown(writer.descriptor, Int32(SHUT_WR))

@@ -53,7 +53,13 @@ import Testing
     @Test("A write that WAIT or WAITAOF has confirmed is on as many nodes as the reply counts")
     func waits() {
         simulate(Layout(), mutation: ServerFaults.waitsForEarlierWrites, symptom: "have confirmed") { cluster in
-            cluster.serving([.waits], thinkMilliseconds: 300) { cluster.pass(milliseconds: 5000) }
+            // Without a delay, a write reaches the peers before any client can ask them.
+            for node in cluster.members {
+                for peer in cluster.members where peer.id != node.id {
+                    cluster.ask(node, "A2.LINK \(peer.id) DELAY 100")
+                }
+            }
+            cluster.serving([.waits], thinkMilliseconds: 1000) { cluster.pass(milliseconds: 10_000) }
         }
     }
 
@@ -74,6 +80,7 @@ import Testing
         "last-copy": Mutations().adding(ReplicatorFaults.leavesUncovered),
         "ready-voter": Mutations().adding(ConsensusFaults.skipsRegaining),
         "short-ack": Mutations().adding(ReplicatorFaults.acceptsShortAcknowledgement),
+        "short-wait": Mutations().adding(ServerFaults.waitsForEarlierWrites),
         "lease": Mutations().adding(ServerFaults.leaseFollowsAnyClock),
     ]
 
