@@ -52,4 +52,36 @@ import Testing
             cluster.awaitAgreement()
         }
     }
+
+    @Test("A STORE of ten seconds leaves the links up, and other keys replicate", arguments: [false, true])
+    func slowStore(isInTransaction: Bool) {
+        simulate(Layout(regions: [3])) { cluster in
+            cluster.ask(cluster[1], "SADD {slow}set " + (0..<200).map(String.init).joined(separator: " "))
+            cluster.awaitAgreement()
+            var hasBegun = false
+            cluster.onProbe = { node, name in
+                guard name == "a long command has parked its partitions", !hasBegun else { return }
+                hasBegun = true
+                node.process?.sleep(microseconds: 10_000_000)
+            }
+            let store = "SUNIONSTORE {slow}union" + String(repeating: " {slow}set", count: 100)
+            let join = cluster.concurrently {
+                _ = cluster.client(2).run((isInTransaction ? ["MULTI", store, "EXEC"] : [store]).map(\.words))
+            }
+            cluster.wait { hasBegun ? nil : "the command does not park its partition" }
+            for count in 1...4 {
+                cluster.expect("INCR {other}count", at: 2, gives: "\(2 * count - 1)")
+                cluster.pass(milliseconds: 1000)
+                cluster.expect("INCR {other}count", at: 1, gives: "\(2 * count)")
+                cluster.pass(milliseconds: 1000)
+            }
+            join()
+            cluster.pass(milliseconds: 3000)
+            cluster.awaitAgreement()
+            cluster.expect("SCARD {slow}union", at: 1, gives: "200")
+            for node in cluster.members {
+                cluster.expect(!node.log.contains { $0.contains("no data from") }, "node \(node.id) has lost a link")
+            }
+        }
+    }
 }

@@ -232,7 +232,7 @@ extension HealthFacts {
             ("the end of a CLIENT PAUSE", "unless a switch-over needs the pause, end it: " + console("CLIENT UNPAUSE"))
         case .disk: ("the disk", "check the load of the disk; see its syncs: " + console("INFO persistence"))
         case .throttle: ("a peer that is behind", "see which peer that is: a2 console :lag")
-        case .script: ("a script", "see the scripts that have taken long: a2 console :slow")
+        case .script: ("a script or a large command", "see those that have taken long: a2 console :slow")
         case .held: ("a switch of their keys, or slow subscribers", "see what has begun: a2 console :events")
         case .scan: ("a scan of all keys", "use SCAN instead of KEYS; see who waits: a2 console :clients --blocked")
         case .tier:

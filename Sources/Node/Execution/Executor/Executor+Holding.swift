@@ -45,7 +45,7 @@ extension Executor {
             held.forEach { locking.acquire($0) }
             context.pointee.drafts = !isOneCommand
             if isOneCommand { held.forEach { if partitions[$0].pointee.hasWaiters { context.pointee.drafts = true } } }
-            if parksPartitions { held.forEach { node.parked.insert(partitions[$0]) } }
+            if parksPartitions { parkHeld() }
             if context.pointee.drafts { rehearse(session, reply, body) } else { body(&self) }
             if parksPartitions { node.parked.remove(held) }
             guard var interruption = interruption.take() else { break }
@@ -121,6 +121,12 @@ extension Executor {
     @inline(__always)
     func acquireToRead(_ partition: Int) -> Bool {
         locking.acquire(partition) { node.parked.contains(partition) }
+    }
+
+    @inline(never)
+    func parkHeld() {
+        held.forEach { node.parked.insert(partitions[$0]) }
+        probe("a long command has parked its partitions")
     }
 
     /// Runs `merge` with the partition parked, if this executor parks partitions. The partition must be locked.

@@ -78,6 +78,10 @@ extension Executor {
             arguments: arguments, command: command, reply: reply, session: session, context: context,
             partitions: partitions, node: node, firstKeyHash: hash, firstKeyPartition: partition)
         call.isInTransaction = true
+        if command.pointee.flags.contains(.copiesElements), context.pointee.drafts, takesTooLong(call) {
+            interruption = .takesLong
+            return nil
+        }
         if !command.pointee.flags.contains(.runsScript) { noteKeys(of: call) }
         // The loop records a client's own commands, but does not see those of its scripts.
         if scriptTicksAtStart != nil, command.pointee.flags.contains(.audited) {

@@ -141,6 +141,7 @@ public struct Executor: ~Copyable {
         if command.pointee.hasSingleKey {
             held.forEach { context.pointee.drafts = partitions[$0].pointee.hasWaiters && isAwaited(call, in: $0) }
         }
+        if parksPartitions { parkHeld() }
         if context.pointee.drafts {
             rehearse(session, reply) { $0.invokeObserved(&call) }
         } else if context.pointee.quotas.isRepeated, command.pointee.group.isWord("string"), call.key(1).type != .quota
@@ -150,6 +151,7 @@ public struct Executor: ~Copyable {
         } else {
             invokeObserved(&call)
         }
+        if parksPartitions { node.parked.remove(held) }
         if command.pointee.flags.mayWrite { session.pointee.tokens.written.formUnion(held) }
         if case .block(let waiter) = call.effect { enqueue(waiter) }
         commitHeld()

@@ -1,4 +1,4 @@
-/// The partitions that a long script or a long merge has locked, with summaries that other threads can read without
+/// The partitions that a long script, command or merge has locked, with summaries that other threads can read without
 /// waiting for the lock.
 ///
 /// A thread parks a partition after locking it, and unparks it before it logs anything. Until then nobody can see its
